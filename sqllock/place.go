@@ -84,7 +84,7 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 // newRequest returns the request for a Try.
 func (p *place) newRequest(apply func(*step, *record) error) *request {
 	r := p.driver.newRequest(p.req.Name, apply)
-	r.yields = !p.queued
+	r.isNewcomer = !p.queued
 	r.urgent = p.queued
 	r.barrier = &p.barrier
 	// The fast path cannot find this place in the row, so it is only for one that is certainly not there.

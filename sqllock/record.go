@@ -27,7 +27,7 @@ type record struct {
 	changedAt int64 // on the server's clock; 0: SQLite does not store it
 	err       error // why the row cannot be understood; it must not be written then
 
-	reservation int64 // when the reservation of the row ends, on the server's clock; 0: it has none
+	reservation serverTime // when the reservation of the row ends; 0: it has none
 
 	textWithQueue string  // the column state, if it ends with waiters: see [base]
 	cached        *record // the entry of the cache that this is a copy of, or nil

@@ -99,8 +99,10 @@ type request struct {
 	isRenewal bool // it goes before all other requests
 	ofHolder  bool // a renewal or release: it inserts no row, so it waits for a locked one only with waitsForRow
 	readOnly  bool // it changes nothing, so its answer does not wait for the writes of its batch
-	yields    bool // it backs off after a conflict, in favor of holders and queued waiters
 	urgent    bool // a renewal, or the Try of a queued waiter: no reservation delays it
+
+	// isNewcomer is set for a Try that is not queued. After a conflict it backs off, in favor of holders and queued waiters.
+	isNewcomer bool
 
 	mergeKey mergeKey // only for the first attempt
 
@@ -166,23 +168,23 @@ func (r *request) keepsConflicting(roundTrip time.Duration) bool {
 }
 
 // backoff returns the delay before the next attempt. Of all writers that race for a row only one wins per round trip,
-// so those that yield spread their attempts over several.
+// so newcomers spread their attempts over several.
 func (r *request) backoff(roundTrip time.Duration) time.Duration {
 	if isHeldBack(r.result.err) {
 		return task.Jitter(sessions.RetryDelay)
 	}
 	delay := fault.Backoff(r.attempts)
-	if r.yieldsToReservation() {
-		delay = max(delay, r.contention.pause())
+	if r.waitsForReservation() {
+		delay = max(delay, r.contention.pollDelay())
 	}
 	goesNext := r.waitsForRow || r.contention.hasReservation()
-	if r.yields && r.result.outcome == conflict && !goesNext {
+	if r.isNewcomer && r.result.outcome == conflict && !goesNext {
 		delay += rand.N(time.Duration(min(r.attempts, 8))*roundTrip + 1)
 	}
 	return delay
 }
 
-func (r *request) yieldsToReservation() bool { return r.contention.mustYield() && !r.urgent }
+func (r *request) waitsForReservation() bool { return r.contention.reservedByOther() && !r.urgent }
 
 // do runs a request and returns its answer. It gives up when ctx ends, or after timeout (0: a minute).
 func (d *Driver) do(ctx context.Context, what string, timeout time.Duration, r *request) error {

@@ -27,7 +27,7 @@ func testReservation(t *testing.T, db database) {
 	}
 	for name, prepare := range writingRequests {
 		run("Wins/"+name, func(r *reserver) { r.wins(prepare(r)) })
-		run("Yields/"+name, func(r *reserver) { r.yields(prepare(r)) })
+		run("Waits/"+name, func(r *reserver) { r.waits(prepare(r)) })
 	}
 	run("UrgentRequestsPass", (*reserver).urgentRequestsPass)
 	run("IsNoHolder", (*reserver).isNoHolder)
@@ -130,7 +130,7 @@ func (r *reserver) wantNoReservation() {
 }
 
 // reserve is a process that reserves the row and dies. It returns the end of the reservation, or 0.
-func (r *reserver) reserve(length time.Duration) (end int64) {
+func (r *reserver) reserve(length time.Duration) (end serverTime) {
 	r.check(r.other.withConn(r.t.Context(), "reserve", time.Minute, func(ctx context.Context, c *conn) (err error) {
 		end, _, err = c.dialect.reserve(ctx, c, keyOf(r.name), newRevision(), length.Microseconds())
 		return err
@@ -192,14 +192,14 @@ func (r *reserver) wins(request func(context.Context) error) {
 }
 
 // The test and the server have the same clock.
-func (r *reserver) yields(request func(context.Context) error) {
+func (r *reserver) waits(request func(context.Context) error) {
 	before := r.stored()
 	end := r.reserve(minReservation)
 	if got, want := r.stored(), withReservation(before, end); end == 0 || got != want {
 		r.t.Fatalf("the reserved row is %s, want %s", got, want)
 	}
 	r.check(request(r.t.Context()))
-	if early := time.Until(time.UnixMicro(end)); early > 0 {
+	if early := time.Until(time.UnixMicro(int64(end))); early > 0 {
 		r.t.Errorf("the request has ended %v before the reservation", early)
 	}
 	r.wantNoReservation()

@@ -20,29 +20,32 @@ const testRoundTrip = 20 * time.Millisecond
 // reader is a request that reads its row in fake time.
 type reader struct {
 	contention
-	row    record
-	offset time.Duration // of the server's clock
-	yields bool
+	row        record
+	offset     time.Duration // of the server's clock
+	isNewcomer bool
 }
 
-func (r *reader) now() int64 { return time.Now().Add(r.offset).UnixMicro() }
+func (r *reader) now() serverTime { return serverTime(time.Now().Add(r.offset).UnixMicro()) }
 
 // read takes a round trip.
 func (r *reader) read() {
 	time.Sleep(testRoundTrip)
-	r.observe(&r.row, r.now(), testRoundTrip, r.yields)
+	r.observe(&r.row, r.now(), testRoundTrip)
+	if r.isNewcomer {
+		r.letOthersReserveFirst()
+	}
 }
 
 // readNewVersion reads a version of the row that has the given age.
 func (r *reader) readNewVersion(age time.Duration) {
 	r.row.rev++
-	r.row.changedAt = r.now() + (testRoundTrip - age).Microseconds()
+	r.row.changedAt = int64(r.now().add(testRoundTrip - age))
 	r.read()
 }
 
 // reserveFor gives the row a reservation that has the given time left at the next read.
 func (r *reader) reserveFor(left time.Duration) {
-	r.row.reservation = r.now() + (testRoundTrip + left).Microseconds()
+	r.row.reservation = r.now().add(testRoundTrip + left)
 }
 
 func TestWhenARequestReserves(t *testing.T) {
@@ -59,7 +62,7 @@ func TestWhenARequestReserves(t *testing.T) {
 		{"equal writers", maxVersions, func(r *reader) { r.readNewVersion(testRoundTrip) }},
 		{"the clock was set back", maxVersions, func(r *reader) { r.readNewVersion(-time.Hour) }},
 		{"a row that stays locked", never, func(r *reader) {
-			r.row.rev, r.row.changedAt = 1, r.now()+testRoundTrip.Microseconds()
+			r.row.rev, r.row.changedAt = 1, int64(r.now().add(testRoundTrip))
 			r.read()
 		}},
 		{"a reserved row", never, func(r *reader) {
@@ -85,17 +88,17 @@ func TestWhenARequestReserves(t *testing.T) {
 }
 
 func TestHolderReservesBeforeANewRequest(t *testing.T) {
-	for _, yields := range []bool{false, true} {
+	for _, isNewcomer := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
-			r := reader{yields: yields}
+			r := reader{isNewcomer: isNewcomer}
 			for range maxVersions {
 				r.reserveFor(minReservation)
 				r.readNewVersion(testRoundTrip)
 			}
 			r.row.reservation = 0
 			r.readNewVersion(testRoundTrip)
-			if r.shouldReserve() == yields {
-				t.Errorf("yields: %v, reserves: %v", yields, r.shouldReserve())
+			if r.shouldReserve() == isNewcomer {
+				t.Errorf("newcomer: %v, reserves: %v", isNewcomer, r.shouldReserve())
 			}
 		})
 	}
@@ -106,18 +109,18 @@ func TestReservationCoversFourRoundTripsWithinItsBounds(t *testing.T) {
 		var r reader
 		r.read()
 		r.read()
-		if got, want := r.length(), minReservation+4*testRoundTrip; got != want {
+		if got, want := r.reservationLength(), minReservation+4*testRoundTrip; got != want {
 			t.Errorf("it lasts %v, want %v", got, want)
 		}
 		time.Sleep(time.Minute)
 		r.read()
-		if got := r.length(); got != maxReservation {
+		if got := r.reservationLength(); got != maxReservation {
 			t.Errorf("after a pause it lasts %v", got)
 		}
 	})
 }
 
-func TestAbandonedReservationBlocksForAtMostASecond(t *testing.T) {
+func TestReservationOfADeadProcessBlocksForAtMostASecond(t *testing.T) {
 	const ms = time.Millisecond
 	for _, c := range []struct {
 		name       string
@@ -137,12 +140,12 @@ func TestAbandonedReservationBlocksForAtMostASecond(t *testing.T) {
 			r.reserveFor(c.left)
 			r.read()
 			began := time.Now()
-			for r.mustYield() && time.Since(began) < time.Minute {
+			for r.reservedByOther() && time.Since(began) < time.Minute {
 				r.offset += c.step
 				r.read()
 			}
 			if got := time.Since(began); got != c.want {
-				t.Errorf("%s: the request yields for %v, want %v", c.name, got, c.want)
+				t.Errorf("%s: the request waits for %v, want %v", c.name, got, c.want)
 			}
 		})
 	}
@@ -173,8 +176,8 @@ func TestRowIsBusyOnlyWhileOthersWriteIt(t *testing.T) {
 
 func TestWhoWritesAReservedRow(t *testing.T) {
 	const end = 7
-	other := contention{reservation: end, left: time.Millisecond}
-	owner := contention{reservation: end, left: time.Millisecond, own: end}
+	other := contention{seen: seenReservation{end: end, left: time.Millisecond}}
+	owner := contention{seen: other.seen, own: end}
 	for _, c := range []struct {
 		name                   string
 		requests               []*request
@@ -185,7 +188,7 @@ func TestWhoWritesAReservedRow(t *testing.T) {
 		{"its refusal", []*request{{contention: other}}, false, false, true, applied},
 		{"an urgent one", []*request{{contention: other, urgent: true}}, true, true, true, applied},
 		{"both", []*request{{contention: other, urgent: true}, {contention: other}}, true, false, true, conflict},
-		{"any after its end", []*request{{contention: contention{reservation: end}}}, true, true, false, applied},
+		{"any after its end", []*request{{contention: contention{seen: seenReservation{end: end}}}}, true, true, false, applied},
 		{"its owner and another", []*request{{contention: other}, {contention: owner}}, true, true, false, applied},
 		{"the refusal of its owner", []*request{{contention: owner}}, false, true, false, applied},
 	} {
@@ -225,8 +228,8 @@ func TestDamagedReservationBlocksNobody(t *testing.T) {
 			var r reader
 			err := r.row.decode(fmt.Sprint(reservationStart, value, ",", hold))
 			r.read()
-			if err != nil || len(r.row.Holds) != 1 || r.mustYield() {
-				t.Errorf("%v: the row is %+v, %v; the request yields: %v", value, r.row.Contents, err, r.mustYield())
+			if err != nil || len(r.row.Holds) != 1 || r.reservedByOther() {
+				t.Errorf("%v: the row is %+v, %v; the request waits: %v", value, r.row.Contents, err, r.reservedByOther())
 			}
 		})
 	}

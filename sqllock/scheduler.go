@@ -495,8 +495,8 @@ func (s *scheduler) finish(batch []*request) (more bool) {
 	return true
 }
 
-// requeueLocked queues requests for another attempt after their backoff. Each that yields has a delay of its own. The
-// others share the longest of theirs, so that they stay in one batch.
+// requeueLocked queues requests for another attempt after their backoff. Each newcomer has a delay of its own, and so
+// has each request that waits for a reservation. The others share the longest of theirs, so that they stay in one batch.
 func (s *scheduler) requeueLocked(retries []*request, roundTrip time.Duration) {
 	var together []*request
 	var longest time.Duration
@@ -510,7 +510,7 @@ func (s *scheduler) requeueLocked(retries []*request, roundTrip time.Duration) {
 		}
 		r.waitsForRow = r.wantsRowWait() && s.driver.uses(rowWait)
 		delay := r.backoff(roundTrip)
-		if r.yields || r.yieldsToReservation() {
+		if r.isNewcomer || r.waitsForReservation() {
 			s.delayLocked(delay, r)
 		} else {
 			together = append(together, r)

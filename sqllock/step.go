@@ -188,7 +188,10 @@ func (s *step) decide(ctx context.Context, r *request, snap *snapshot) error {
 		return nil
 	}
 	if !s.driver.product.embedded { // SQLite has no compare-and-swap.
-		r.contention.observe(rec, s.Now, s.driver.clock.roundTrip(), r.yields)
+		r.contention.observe(rec, serverTime(s.Now), s.driver.clock.roundTrip())
+		if r.isNewcomer {
+			r.contention.letOthersReserveFirst()
+		}
 	}
 	s.apply(r, rec)
 	if errors.Is(r.answer, state.ErrLivenessUnknown) {
