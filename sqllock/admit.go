@@ -21,6 +21,7 @@ var heldBack = result{outcome: notApplied, err: sessions.ErrStalled, transient: 
 
 func isHeldBack(err error) bool { return errors.Is(err, sessions.ErrStalled) }
 
+// class returns the class of the slot that r needs.
 func (r *request) class() sessions.Class {
 	switch {
 	case r.waitsForRow: // It must not take a slot that other names need for their renewals and releases.
@@ -43,42 +44,61 @@ func (r *request) slotKey() string {
 	return r.name
 }
 
-// admit takes a slot for c, and returns the requests of a batch that may run. It sets the results of the others.
-func (c *conn) admit(ctx context.Context, batch []*request) (admitted []*request) {
+func (r *request) mayTakeSlot(limiter *sessions.Limiter) bool {
+	return limiter.Allows(r.class(), r.slotKey())
+}
+
+// admit takes a slot for c, and returns the requests of a batch that may run. The others are held back.
+func (c *conn) admit(ctx context.Context, batch []*request) []*request {
 	limiter := c.driver.sessions
 	if limiter == nil {
 		return batch
 	}
-	refused := func(r *request) bool { return !limiter.Allows(r.class(), r.slotKey()) }
-	setResults(batch, heldBack)
-	// Renewals come first, so none waits for a check that only other requests need.
-	if refused(batch[0]) && limiter.ClaimCheck(batch[0].class()) {
+	setResults(batch, heldBack) // This is the default. Only the requests that get the slot lose it, at the end.
+
+	// Renewals are at the front of a batch, so none waits for a check that only other requests need.
+	first := batch[0]
+	if !first.mayTakeSlot(limiter) && limiter.ClaimCheck(first.class()) {
 		usable := c.checkSessions(ctx)
 		if !usable {
 			return nil
 		}
 	}
-	admitted = batch
-	if slices.ContainsFunc(batch, refused) {
-		admitted = slices.DeleteFunc(slices.Clone(batch), refused)
-	}
+
+	admitted := allowedRequests(limiter, batch)
 	if len(admitted) == 0 {
 		return nil
 	}
-	class, key := admitted[0].class(), admitted[0].slotKey()
-	for _, r := range admitted[1:] {
-		class = max(class, r.class())
-		if r.slotKey() != key { // The row that the batch may wait for is not known, and must not hold back the others.
-			key = ""
-		}
-	}
-	slot, ok := limiter.Take(class, key)
-	if !ok {
+	slot, ok := limiter.Take(slotFor(admitted))
+	if !ok { // Another batch has taken it meanwhile.
 		return nil
 	}
 	c.slot = slot
 	setResults(admitted, result{outcome: pending})
 	return admitted
+}
+
+// allowedRequests returns the requests of a batch that could each take a slot.
+func allowedRequests(limiter *sessions.Limiter, batch []*request) []*request {
+	refused := func(r *request) bool { return !r.mayTakeSlot(limiter) }
+	if !slices.ContainsFunc(batch, refused) { // The usual case needs no copy.
+		return batch
+	}
+	return slices.DeleteFunc(slices.Clone(batch), refused)
+}
+
+// slotFor returns the class and the key of the one slot that some requests share. It has the highest of their classes.
+// If their keys differ it has none, because nobody knows for which row they may wait, and the other rows must not be
+// held back.
+func slotFor(requests []*request) (class sessions.Class, key string) {
+	class, key = requests[0].class(), requests[0].slotKey()
+	for _, r := range requests[1:] {
+		class = max(class, r.class())
+		if r.slotKey() != key {
+			key = ""
+		}
+	}
+	return class, key
 }
 
 // connectAs is [Driver.connect] with a slot, for which it waits first.
@@ -103,7 +123,7 @@ func (d *Driver) connectAs(ctx context.Context, class sessions.Class, key string
 	return c, nil
 }
 
-// checkSessions asks the server which abandoned sessions have ended, and reports whether c is still usable.
+// checkSessions asks the server which orphaned sessions have ended, and reports whether c is still usable.
 func (c *conn) checkSessions(ctx context.Context) (usable bool) {
 	reconnect := c.driver.sessions.Check(ctx, sessions.ProcessList(c.sql))
 	if reconnect {
@@ -113,10 +133,10 @@ func (c *conn) checkSessions(ctx context.Context) (usable bool) {
 	return !reconnect
 }
 
-// endSlot returns the slot of c, or abandons it if a statement may still be running.
+// endSlot returns the slot of c, or orphans it if a statement may still be running.
 func (c *conn) endSlot() {
 	if c.unanswered {
-		c.driver.sessions.Abandon(c.slot)
+		c.driver.sessions.Orphan(c.slot)
 	} else {
 		c.driver.sessions.Return(c.slot)
 	}
@@ -128,8 +148,13 @@ func mayBeRunning(err error) bool {
 	return err != nil && !f.NotApplied && !f.ClosedByServer
 }
 
-// For this long after a session was abandoned, a timeout names stalled commits, and a full pool is blamed on the server.
-const nameStallFor, excusePoolFor = time.Minute, statementTimeout
+const (
+	// nameStallFor is for how long after a session was orphaned a timeout names stalled commits.
+	nameStallFor = time.Minute
+
+	// excusePoolFor is for how long after that event a full pool is blamed on the server.
+	excusePoolFor = statementTimeout
+)
 
 // nameStall adds stalled commits to a timeout, if they are a possible cause.
 func (d *Driver) nameStall(err error) error {

@@ -9,14 +9,14 @@ import (
 	"github.com/pawl-lock/pawl/sqllock/internal/sessions"
 )
 
-// abandon leaves a session behind, as a statement without a response does.
-func abandon(t *testing.T, d *Driver, key string) {
+// orphan leaves a session behind, as a statement without a response does.
+func orphan(t *testing.T, d *Driver, key string) {
 	slot, ok := d.sessions.Take(sessions.Write, key)
 	if !ok {
 		t.Fatal("there is no slot")
 	}
 	time.Sleep(dbconn.MinSilence)
-	d.sessions.Abandon(slot)
+	d.sessions.Orphan(slot)
 }
 
 func TestBatchRunsWithoutItsRequestsThatAreHeldBack(t *testing.T) {
@@ -26,7 +26,7 @@ func TestBatchRunsWithoutItsRequestsThatAreHeldBack(t *testing.T) {
 func testBatchRunsWithoutItsRequestsThatAreHeldBack(t *testing.T) {
 	d := New(unconnected(t), MySQL, nil)
 	defer d.Close()
-	abandon(t, d, "locked")
+	orphan(t, d, "locked")
 	free, locked, inspection := d.newRequest("free", nil), d.newRequest("locked", nil), d.newRequest("locked", nil)
 	inspection.readOnly = true
 	c := &conn{driver: d}

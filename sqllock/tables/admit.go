@@ -14,7 +14,7 @@ import (
 // This file bounds the sessions that acquisitions, releases and their cleanups leave on a MySQL server whose commits
 // stall. Reads do not wait for a commit. Renewals are never held back, and skip a row whose last renewal has stalled.
 
-// admit calls write once package sessions has a slot for it. The statements of write must be [marked]. key is that
+// admit calls write once package sessions has a slot for it. The statements of write must be [tagged]. key is that
 // of the row for which they may wait, or "".
 func (d *Driver) admit(ctx context.Context, class sessions.Class, key string, write func(context.Context) error) error {
 	if d.sessions == nil {
@@ -24,29 +24,29 @@ func (d *Driver) admit(ctx context.Context, class sessions.Class, key string, wr
 	if err != nil {
 		return notApplied(err)
 	}
-	err = write(context.WithValue(ctx, markKey{}, slot.Mark))
+	err = write(context.WithValue(ctx, tagKey{}, slot.Tag))
 	timedOut := err != nil && ctx.Err() != nil && !errors.Is(err, driver.ErrNotDone)
 	mayBeRunning := timedOut || errors.Is(err, fault.ErrUnknown) || fault.Of(err).ConnLost
 	if !mayBeRunning {
 		d.sessions.Return(slot)
 		return err
 	}
-	d.sessions.Abandon(slot)
+	d.sessions.Orphan(slot)
 	if errors.Is(err, context.DeadlineExceeded) {
 		return fmt.Errorf("%w: %w", err, sessions.ErrStalled)
 	}
 	return err
 }
 
-type markKey struct{}
+type tagKey struct{}
 
-// marked returns a statement with the comment of the slot that ctx has, if any.
-func marked(ctx context.Context, statement string) string {
-	mark, _ := ctx.Value(markKey{}).(string)
-	return mark + statement
+// tagged returns a statement with the comment of the slot that ctx has, if any.
+func tagged(ctx context.Context, statement string) string {
+	tag, _ := ctx.Value(tagKey{}).(string)
+	return tag + statement
 }
 
-// checkSessions asks the server which abandoned sessions have ended.
+// checkSessions asks the server which orphaned sessions have ended.
 func (d *Driver) checkSessions(ctx context.Context) error {
 	c, err := d.conn(ctx)
 	if err != nil {

@@ -124,7 +124,7 @@ func (m mysql) reserveTokens(ctx context.Context, d *Driver, tx *sql.Conn, key s
 	table, name := d.quoted.tokens, "X'"+hex.EncodeToString([]byte(key))+"'"
 	reserve := fmt.Sprintf("INSERT INTO %s (name, last) VALUES (%s, %d) ON DUPLICATE KEY "+
 		"UPDATE last = GREATEST(last, %d) + %d", table, name, now+int64(span)-1, now-1, span)
-	if _, err := tx.ExecContext(ctx, marked(ctx, reserve)); err != nil {
+	if _, err := tx.ExecContext(ctx, tagged(ctx, reserve)); err != nil {
 		return 0, err
 	}
 	err = tx.QueryRowContext(ctx, fmt.Sprintf("SELECT last FROM %s WHERE name = %s", table, name)).Scan(&last)

@@ -84,7 +84,7 @@ func (d *Driver) adaptToPooler(ctx context.Context) {
 }
 
 func (s *statement) exec(ctx context.Context, e fault.Conn) (int64, error) {
-	r, err := e.ExecContext(ctx, marked(ctx, s.sql.String()), s.arguments()...)
+	r, err := e.ExecContext(ctx, tagged(ctx, s.sql.String()), s.arguments()...)
 	if err == nil {
 		err = fault.Confirm(ctx, s.driver.kind)
 	}
@@ -262,7 +262,7 @@ func (d *Driver) scan(ctx context.Context, r fault.Conn, s *statement, keys []st
 	for _, k := range keys {
 		requested[k] = true
 	}
-	rows, err := r.QueryContext(ctx, marked(ctx, s.sql.String()), s.arguments()...)
+	rows, err := r.QueryContext(ctx, tagged(ctx, s.sql.String()), s.arguments()...)
 	if err != nil {
 		return nil, err
 	}

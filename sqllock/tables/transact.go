@@ -55,7 +55,7 @@ func (d *Driver) runTransaction(ctx context.Context, o txOptions, f func(context
 	}
 	defer c.Close()
 	exec := func(statement string) error {
-		_, err := c.ExecContext(ctx, marked(ctx, statement))
+		_, err := c.ExecContext(ctx, tagged(ctx, statement))
 		return err
 	}
 	restore, err := d.syntax.begin(ctx, c, o)

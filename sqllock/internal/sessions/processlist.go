@@ -12,8 +12,8 @@ import (
 // This file reads the server's process list, in which every user sees its own sessions. It does not select from
 // information_schema.processlist, for which MariaDB creates a file on a disk that may be the one that is stalled.
 
-// markEnd is the end of every mark.
-const markEnd = " */ "
+// tagEnd is the end of every tag.
+const tagEnd = " */ "
 
 // ProcessList returns the Lister for a connection.
 //
@@ -21,21 +21,21 @@ const markEnd = " */ "
 // no request is held back for ever.
 func ProcessList(conn fault.Conn) Lister {
 	return func(ctx context.Context, prefix string) ([]string, error) {
-		own := prefix + "check" + markEnd
-		marks, err := readMarks(ctx, conn, own+"SHOW PROCESSLIST", prefix)
-		if err == nil && !slices.Contains(marks, own) {
-			// That list has 100 characters of each statement, and a tracer may put a longer comment before the mark.
-			marks, err = readMarks(ctx, conn, own+"SHOW FULL PROCESSLIST", prefix)
+		own := prefix + "check" + tagEnd
+		tags, err := readTags(ctx, conn, own+"SHOW PROCESSLIST", prefix)
+		if err == nil && !slices.Contains(tags, own) {
+			// That list has 100 characters of each statement, and a tracer may put a longer comment before the tag.
+			tags, err = readTags(ctx, conn, own+"SHOW FULL PROCESSLIST", prefix)
 		}
 		if f := fault.Of(err); f.NotApplied && !f.ConnLost {
 			return nil, nil
 		}
-		return marks, err
+		return tags, err
 	}
 }
 
-// readMarks looks in all columns, because they differ between servers.
-func readMarks(ctx context.Context, conn fault.Conn, statement, prefix string) (marks []string, err error) {
+// readTags looks in all columns, because they differ between servers.
+func readTags(ctx context.Context, conn fault.Conn, statement, prefix string) (tags []string, err error) {
 	rows, err := conn.QueryContext(ctx, statement)
 	if err != nil {
 		return nil, err
@@ -56,10 +56,10 @@ func readMarks(ctx context.Context, conn fault.Conn, statement, prefix string) (
 		}
 		for _, v := range values {
 			_, rest, _ := strings.Cut(v.String, prefix)
-			if serial, _, found := strings.Cut(rest, markEnd); found {
-				marks = append(marks, prefix+serial+markEnd)
+			if serial, _, found := strings.Cut(rest, tagEnd); found {
+				tags = append(tags, prefix+serial+tagEnd)
 			}
 		}
 	}
-	return marks, rows.Err()
+	return tags, rows.Err()
 }

@@ -2,7 +2,7 @@
 //
 // A statement that waits, for its commit or for a lock, keeps its session after the client has closed the connection. The
 // pool then opens another connection, so its limit does not bound the sessions. A [Limiter] counts such a session as
-// abandoned until the server's process list no longer shows its statement, and holds back requests meanwhile.
+// orphaned until the server's process list no longer shows its statement, and holds back requests meanwhile.
 //
 // Only the server can tell a stalled commit from a dead connection or a failover. So the connection is not kept until it
 // responds, which would also take it from the application. Nor is the statement killed: one that waits for a
@@ -44,7 +44,7 @@ const (
 // 20 + 3 + 3 + 8 = 34 are taken.
 const shared, maxSlots = 20, 34
 
-// maxPerRow is how many abandoned slots one row may have before the first of them is late.
+// maxPerRow is how many orphaned slots one row may have before the first of them is slow.
 const maxPerRow = 4
 
 // maxBrokenChecks is after how many checks in a row that fail, and not by a timeout, the server counts as refusing them.
@@ -60,48 +60,48 @@ const (
 	checkInterval, renewalCheckInterval = 250 * time.Millisecond, 100 * time.Millisecond
 
 	// After a failover the old primary may stay up with its commits stalled, and only a new connection reaches the new
-	// one. So the connections are replaced while sessions stay abandoned, and more often if those hold back all writes.
+	// one. So the connections are replaced while sessions stay orphaned, and more often if those hold back all writes.
 	replaceInterval, replaceIntervalIfFull = 5 * time.Second, time.Second
 
-	// lateFor is how long a late write still counts for [Limiter.Stalled], since other requests have waited behind it.
-	lateFor = 5 * time.Second
+	// slowFor is how long a slow write still counts for [Limiter.Stalled], since other requests have waited behind it.
+	slowFor = 5 * time.Second
 )
 
-// Slot is the permission to use one session. The zero value marks no statement.
+// Slot is the permission to use one session. The zero value tags no statement.
 //
 //	Take ──> in use ──Return──> free
-//	           └──Abandon──> abandoned ──Check──> free
+//	           └──Orphan──> orphaned ──Check──> free
 type Slot struct {
-	// Mark is a comment with which each statement must begin, so that the process list shows whose it is.
-	Mark string
+	// Tag is a comment with which each statement must begin, so that the process list shows whose it is.
+	Tag string
 
 	class Class
 	key   string
 	since time.Time // when it was taken
 }
 
-// Limiter hands out slots. It refuses none while no session is abandoned. It is safe for concurrent use, and a nil
+// Limiter hands out slots. It refuses none while no session is orphaned. It is safe for concurrent use, and a nil
 // Limiter has no limit.
 type Limiter struct {
-	prefix string // of all its marks
+	prefix string // of all its tags
 
-	mu        sync.Mutex
-	serial    uint64
-	taken     [classes]int       // in use or abandoned
-	writing   map[Slot]time.Time // the slots in use that have sent a write, and when they have sent the last
-	abandoned map[Slot]struct{}
-	seen      time.Time     // when a session was last abandoned, or found to be still running
-	late      time.Time     // when a late write has last ended
-	replaced  time.Time     // when connections were last closed
-	checked   time.Time     // when the last check was due
-	took      time.Duration // by the last check
-	broken    int           // checks since the last success that have failed, and not by a timeout
+	mu       sync.Mutex
+	serial   uint64
+	taken    [classes]int       // in use or orphaned
+	writing  map[Slot]time.Time // the slots in use that have sent a write, and when they have sent the last
+	orphaned map[Slot]struct{}
+	seen     time.Time     // when a session was last orphaned, or found to be still running
+	slow     time.Time     // when a slow write has last ended
+	replaced time.Time     // when connections were last closed
+	checked  time.Time     // when the last check was due
+	took     time.Duration // by the last check
+	broken   int           // checks since the last success that have failed, and not by a timeout
 }
 
-// NewLimiter returns a Limiter whose marks differ from those of all others.
+// NewLimiter returns a Limiter whose tags differ from those of all others.
 func NewLimiter() *Limiter {
 	return &Limiter{prefix: "/* pawl " + rand.Text()[:10] + " ", writing: make(map[Slot]time.Time),
-		abandoned: make(map[Slot]struct{})}
+		orphaned: make(map[Slot]struct{})}
 }
 
 // Allows reports whether [Limiter.Take] would succeed.
@@ -115,7 +115,7 @@ func (l *Limiter) Allows(class Class, key string) bool {
 }
 
 func (l *Limiter) allowsLocked(class Class, key string) bool {
-	if len(l.abandoned) == 0 {
+	if len(l.orphaned) == 0 {
 		return true
 	}
 	if key != "" && l.rowIsBlockedLocked(key) {
@@ -124,14 +124,14 @@ func (l *Limiter) allowsLocked(class Class, key string) bool {
 	return !l.fullLocked() || l.taken[class] < reserved[class]
 }
 
-// rowIsBlockedLocked disregards a few young statements, since a caller that is cancelled abandons one on a healthy
+// rowIsBlockedLocked disregards a few young statements, since a caller that is cancelled orphans one on a healthy
 // server too.
 func (l *Limiter) rowIsBlockedLocked(key string) bool {
 	young := 0
-	for s := range l.abandoned {
+	for s := range l.orphaned {
 		switch {
 		case s.key != key:
-		case isLate(s.since):
+		case isSlow(s.since):
 			return true
 		default:
 			young++
@@ -149,10 +149,10 @@ func (l *Limiter) fullLocked() bool {
 	return total >= shared
 }
 
-// Take returns a slot, or false if the request is held back. The caller must return the slot or abandon it.
+// Take returns a slot, or false if the request is held back. The caller must return the slot or orphan it.
 //
-// key, unless it is empty, names the row that the request may wait for. It is held back while an abandoned session with
-// that key is late, since it would only wait behind that one. So one locked row takes at most maxPerRow slots.
+// key, unless it is empty, names the row that the request may wait for. It is held back while an orphaned session with
+// that key is slow, since it would only wait behind that one. So one locked row takes at most maxPerRow slots.
 func (l *Limiter) Take(class Class, key string) (_ Slot, ok bool) {
 	if l == nil {
 		return Slot{}, true
@@ -164,7 +164,7 @@ func (l *Limiter) Take(class Class, key string) (_ Slot, ok bool) {
 	}
 	l.taken[class]++
 	l.serial++
-	return Slot{l.prefix + strconv.FormatUint(l.serial, 10) + markEnd, class, key, time.Now()}, true
+	return Slot{l.prefix + strconv.FormatUint(l.serial, 10) + tagEnd, class, key, time.Now()}, true
 }
 
 // NoteWrite records that a slot is about to send a write. It ignores the zero value.
@@ -179,13 +179,13 @@ func (l *Limiter) NoteWrite(s Slot) {
 }
 
 func (l *Limiter) endWriteLocked(s Slot) {
-	if sent, ok := l.writing[s]; ok && isLate(sent) {
-		l.late = time.Now()
+	if sent, ok := l.writing[s]; ok && isSlow(sent) {
+		l.slow = time.Now()
 	}
 	delete(l.writing, s)
 }
 
-func isLate(sent time.Time) bool { return time.Since(sent) >= dbconn.MinSilence }
+func isSlow(sent time.Time) bool { return time.Since(sent) >= dbconn.MinSilence }
 
 // Return frees a slot whose statements have all ended. It ignores the zero value.
 func (l *Limiter) Return(s Slot) {
@@ -198,20 +198,20 @@ func (l *Limiter) Return(s Slot) {
 	l.taken[s.class]--
 }
 
-// Abandon keeps a slot taken until a check shows that its statement has ended. It ignores the zero value.
-func (l *Limiter) Abandon(s Slot) {
+// Orphan keeps a slot taken until a check shows that its statement has ended. It ignores the zero value.
+func (l *Limiter) Orphan(s Slot) {
 	if s == (Slot{}) {
 		return
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.endWriteLocked(s)
-	l.abandoned[s] = struct{}{}
+	l.orphaned[s] = struct{}{}
 	l.seen = time.Now()
 	l.replaced = l.seen
 }
 
-// Room returns how many connections may be open beside the abandoned sessions. It is at least two, so that a renewal
+// Room returns how many connections may be open beside the orphaned sessions. It is at least two, so that a renewal
 // need not wait for another request.
 func (l *Limiter) Room() int {
 	if l == nil {
@@ -219,10 +219,10 @@ func (l *Limiter) Room() int {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return max(maxSlots-len(l.abandoned), 2)
+	return max(maxSlots-len(l.orphaned), 2)
 }
 
-// Stalled reports whether a write is late or has just been, or an abandoned session was known to exist within the given
+// Stalled reports whether a write is slow or has just been, or an orphaned session was known to exist within the given
 // time.
 func (l *Limiter) Stalled(within time.Duration) bool {
 	if l == nil {
@@ -231,11 +231,11 @@ func (l *Limiter) Stalled(within time.Duration) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, sent := range l.writing {
-		if isLate(sent) {
+		if isSlow(sent) {
 			return true
 		}
 	}
-	return time.Since(l.late) < lateFor || len(l.abandoned) > 0 && time.Since(l.seen) < within
+	return time.Since(l.slow) < slowFor || len(l.orphaned) > 0 && time.Since(l.seen) < within
 }
 
 // ClaimCheck reports whether a request that is held back should call [Limiter.Check] now. It does not wait for an earlier
@@ -254,15 +254,15 @@ func (l *Limiter) ClaimCheck(class Class) bool {
 	return true
 }
 
-// Lister returns the marks of the statements that the server is running, of those that begin with prefix.
-type Lister func(ctx context.Context, prefix string) (marks []string, err error)
+// Lister returns the tags of the statements that the server is running, of those that begin with prefix.
+type Lister func(ctx context.Context, prefix string) (tags []string, err error)
 
-// Check frees the abandoned slots whose statements have ended. If it returns true, the caller must close the connection
+// Check frees the orphaned slots whose statements have ended. If it returns true, the caller must close the connection
 // that list has used, and the idle ones.
 func (l *Limiter) Check(ctx context.Context, list Lister) (reconnect bool) {
 	l.mu.Lock()
-	suspects := slices.Collect(maps.Keys(l.abandoned)) // The list may be too old to show one that is abandoned later.
-	timeout := dbconn.MinSilence + 2*l.took            // A slow server gets 0.5 s, then 1.5 s, then 3.5 s.
+	suspects := slices.Collect(maps.Keys(l.orphaned)) // The list may be too old to show one that is orphaned later.
+	timeout := dbconn.MinSilence + 2*l.took           // A slow server gets 0.5 s, then 1.5 s, then 3.5 s.
 	l.mu.Unlock()
 
 	ctx, cancel := context.WithTimeout(ctx, timeout)
@@ -276,7 +276,7 @@ func (l *Limiter) Check(ctx context.Context, list Lister) (reconnect bool) {
 	switch {
 	case err == nil:
 		l.broken = 0
-		l.freeLocked(slices.DeleteFunc(suspects, func(s Slot) bool { return slices.Contains(running, s.Mark) }))
+		l.freeLocked(slices.DeleteFunc(suspects, func(s Slot) bool { return slices.Contains(running, s.Tag) }))
 		l.seen = time.Now()
 	case ctx.Err() == nil && l.took < dbconn.MinSilence: // The driver may have a timeout of its own.
 		l.broken++
@@ -293,8 +293,8 @@ func (l *Limiter) Check(ctx context.Context, list Lister) (reconnect bool) {
 
 func (l *Limiter) freeLocked(ended []Slot) {
 	for _, s := range ended {
-		if _, abandoned := l.abandoned[s]; abandoned { // Another check may have freed it.
-			delete(l.abandoned, s)
+		if _, orphaned := l.orphaned[s]; orphaned { // Another check may have freed it.
+			delete(l.orphaned, s)
 			l.taken[s.class]--
 		}
 	}
@@ -305,7 +305,7 @@ func (l *Limiter) replacementDueLocked() bool {
 	if l.fullLocked() {
 		interval = replaceIntervalIfFull
 	}
-	return len(l.abandoned) > 0 && time.Since(l.replaced) >= interval
+	return len(l.orphaned) > 0 && time.Since(l.replaced) >= interval
 }
 
 // Await is [Limiter.Take] for a request that can wait. It calls check whenever a check is due, and fails if that does.

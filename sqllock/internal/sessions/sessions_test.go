@@ -34,14 +34,14 @@ func (s *server) list(ctx context.Context, _ string) ([]string, error) {
 	return running, s.err
 }
 
-// stall abandons a statement that keeps running, and reports whether it has got a slot.
+// stall orphans a statement that keeps running, and reports whether it has got a slot.
 func (s *server) stall(l *Limiter, class Class, key string) bool {
 	slot, ok := l.Take(class, key)
 	if ok {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.running = append(s.running, slot.Mark)
-		l.Abandon(slot)
+		s.running = append(s.running, slot.Tag)
+		l.Orphan(slot)
 	}
 	return ok
 }
@@ -72,7 +72,7 @@ func (s *server) await(l *Limiter, class Class, timeout time.Duration) error {
 	return err
 }
 
-func TestNothingIsHeldBackWithoutAnAbandonedSession(t *testing.T) {
+func TestNothingIsHeldBackWithoutAnOrphanedSession(t *testing.T) {
 	for _, l := range []*Limiter{NewLimiter(), nil} {
 		for i := range 100 {
 			if _, ok := l.Take(Write, "key"); !ok {
@@ -115,7 +115,7 @@ func TestOtherRequestsLeaveRenewalsTheirShare(t *testing.T) {
 	}
 }
 
-// Each of them may be abandoned next.
+// Each of them may be orphaned next.
 func TestSlotsInUseCount(t *testing.T) {
 	l, s := NewLimiter(), new(server)
 	var inUse Slot
@@ -131,7 +131,7 @@ func TestSlotsInUseCount(t *testing.T) {
 	}
 }
 
-func TestRowWithALateStatementTakesNoFurtherSlot(t *testing.T) {
+func TestRowWithASlowStatementTakesNoFurtherSlot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, s := NewLimiter(), new(server)
 		s.stall(l, Write, "locked")
@@ -148,7 +148,7 @@ func TestRowWithALateStatementTakesNoFurtherSlot(t *testing.T) {
 	})
 }
 
-// On a healthy server, a caller that is cancelled abandons a statement that is about to end.
+// On a healthy server, a caller that is cancelled orphans a statement that is about to end.
 func TestFewCancelledStatementsDoNotHoldBackTheirRow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, s := NewLimiter(), new(server)
@@ -266,7 +266,7 @@ func TestConnectionsAreReplacedDuringAStall(t *testing.T) {
 	}
 }
 
-func TestStalledFollowsLateWritesAndAbandonedSessions(t *testing.T) {
+func TestStalledFollowsSlowWritesAndOrphanedSessions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, s := NewLimiter(), new(server)
 		expect := func(after time.Duration, want bool, when string) {
@@ -280,12 +280,12 @@ func TestStalledFollowsLateWritesAndAbandonedSessions(t *testing.T) {
 		expect(time.Second, false, "while it waits for a connection")
 		l.NoteWrite(slot)
 		expect(time.Millisecond, false, "just after a write was sent")
-		expect(time.Second, true, "while a write is late")
+		expect(time.Second, true, "while a write is slow")
 		l.Return(slot)
-		expect(time.Second, true, "just after a late write")
-		expect(lateFor, false, "long after a late write")
+		expect(time.Second, true, "just after a slow write")
+		expect(slowFor, false, "long after a slow write")
 		s.stall(l, Write, "")
-		expect(lateFor, true, "with an abandoned session")
+		expect(slowFor, true, "with an orphaned session")
 		expect(time.Minute, false, "long after the session was seen")
 		l.Check(t.Context(), s.list)
 		expect(0, true, "after a check has found it")
