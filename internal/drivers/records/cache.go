@@ -22,10 +22,7 @@ type entry struct {
 
 	round atomic.Pointer[activeRound] // the one that began last
 
-	// Guarded by busy.
-	throttled *ThrottledError
-	throttles int // in quick succession
-	notBefore int64
+	throttle throttle // guarded by busy
 
 	renewalInDoubt bool // the last write of a renewal had an unknown outcome; guarded by busy
 

@@ -67,11 +67,14 @@ func (d *Driver) do(ctx context.Context, name string, req *request) error {
 	ctx, interrupt := context.WithCancelCause(ctx)
 	defer interrupt(nil)
 	x := execution{driver: d, entry: e, req: req, access: &access, interrupt: interrupt, started: localNow()}
-	err := x.round(ctx, d.usableSnapshot(e, req))
-	for err == errNextRound {
-		err = x.round(ctx, nil)
+	for ; ; x.rounds++ {
+		if err := x.awaitThrottle(ctx); err != nil {
+			return d.notApplied(ctx, err)
+		}
+		if err := x.round(ctx); err != errNextRound {
+			return err
+		}
 	}
-	return err
 }
 
 // usableSnapshot returns the cached version on which req may base its first write, or nil.
@@ -141,28 +144,21 @@ func (d *Driver) plan(e *entry, s *snapshot, req *request) (*change, error) {
 
 // read returns the latest version of e's record. The caller holds e.busy.
 func (d *Driver) read(ctx context.Context, e *entry) (*snapshot, error) {
-	for {
-		if err := d.awaitThrottle(ctx, e); err != nil {
-			return nil, err
-		}
-		before, _ := d.cached(e)
-		o, err := d.get(ctx, e.key)
-		if e.noteThrottle(err) {
-			continue
-		} else if err != nil {
-			return nil, err
-		}
-		doc, err := d.decodeFor(e, o)
-		if err != nil {
-			d.invalidate(e)
-			return nil, err
-		}
-		d.clock.check(doc.Written - d.clock.read().hi) // A record from the future was written under another clock.
-		previous, _ := d.cached(e)
-		s := newSnapshot(o, doc, previous)
-		d.install(e, before, s, fromRead)
-		return s, nil
+	before, _ := d.cached(e)
+	o, err := d.get(ctx, e.key)
+	if err != nil {
+		return nil, err
 	}
+	doc, err := d.decodeFor(e, o)
+	if err != nil {
+		d.invalidate(e)
+		return nil, err
+	}
+	d.clock.check(doc.Written - d.clock.read().hi) // A record from the future was written under another clock.
+	previous, _ := d.cached(e)
+	s := newSnapshot(o, doc, previous)
+	d.install(e, before, s, fromRead)
+	return s, nil
 }
 
 // get is Store.Get, and reads the backend's clock from the response.
@@ -211,7 +207,7 @@ func (d *Driver) write(ctx context.Context, e *entry, req *request, c *change, b
 		err = errLateCreate
 	}
 	if err != nil {
-		e.noteThrottle(err)
+		e.throttle.note(err)
 		d.invalidate(e)
 		return nil, err
 	}

@@ -35,6 +35,7 @@ type execution struct {
 	started   int64     // the local time of the first round
 	lastSent  *change   // the last write; it was rejected, or the request would have ended
 	previous  *snapshot // the last read on which it would have written
+	rounds    int       // that have ended
 	conflicts int
 	overtaken bool // the record has changed between two of its reads
 
@@ -45,13 +46,15 @@ type execution struct {
 
 // round reads the record, unless it has a cached version, applies the request and writes the record. It returns the
 // result of the request, or errNextRound.
-func (x *execution) round(ctx context.Context, cached *snapshot) error {
+func (x *execution) round(ctx context.Context) error {
 	x.began = localNow()
-	x.cached = cached != nil
 	x.entry.round.Store(&activeRound{x.began, x.interrupt})
 
 	// Read.
-	s, err := x.load(ctx, cached)
+	s, err := x.load(ctx)
+	if x.entry.throttle.note(err) {
+		return errNextRound
+	}
 	if err != nil {
 		return x.driver.notApplied(ctx, err)
 	}
@@ -85,12 +88,14 @@ func (x *execution) round(ctx context.Context, cached *snapshot) error {
 	return x.commit(ctx, c)
 }
 
-// load returns the version on which the round is based, once the backend accepts requests.
-func (x *execution) load(ctx context.Context, cached *snapshot) (*snapshot, error) {
-	if cached == nil {
-		return x.driver.read(ctx, x.entry)
+// load returns the version on which the round is based. Only the first round may use a cached one.
+func (x *execution) load(ctx context.Context) (*snapshot, error) {
+	cached := x.driver.usableSnapshot(x.entry, x.req)
+	x.cached = x.rounds == 0 && cached != nil
+	if x.cached {
+		return cached, nil
 	}
-	return cached, x.driver.awaitThrottle(ctx, x.entry)
+	return x.driver.read(ctx, x.entry)
 }
 
 // showsLastWrite reports whether s is what the request wrote last, although that write seemed to fail. A proxy has then
@@ -156,7 +161,7 @@ func (x *execution) commit(ctx context.Context, c *change) error {
 		}
 		return x.req.finish(x.entry, written, c.result)
 	case throttled != nil && !throttled.Unknown:
-		return errNextRound // Its read waits for the end of the pause.
+		return errNextRound // It begins at the end of the pause.
 	case errors.Is(err, ErrConflict):
 		return x.backOff(ctx, c)
 	case driverkit.IsAny(err, driver.ErrNotDone, driver.ErrDenied, driver.ErrInvalid):

@@ -3,10 +3,13 @@ package records_test
 import (
 	"context"
 	"errors"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/drivers/records"
 )
 
@@ -46,4 +49,135 @@ func TestTryLockWaitsForRetryAfter(t *testing.T) {
 	tryAfterThrottle(t, "get", records.ThrottledError{RetryAfter: time.Second})
 	tryAfterThrottle(t, "put", records.ThrottledError{RetryAfter: time.Second})
 	tryAfterThrottle(t, "put", records.ThrottledError{RetryAfter: time.Second, Unknown: true})
+}
+
+// throttlingServer responds to the requests that refuses selects with a pause of retryAfter. It logs all requests.
+type throttlingServer struct {
+	*server
+	mu         sync.Mutex
+	refuses    func(verb string) bool
+	retryAfter time.Duration
+	requests   []string // their verbs
+}
+
+func newThrottlingServer(m *memory) *throttlingServer {
+	s := &throttlingServer{}
+	s.server = &server{memory: m, intercept: func(_ context.Context, verb string, send func() error) error {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.requests = append(s.requests, verb)
+		if s.refuses != nil && s.refuses(verb) {
+			return &records.ThrottledError{RetryAfter: s.retryAfter, Err: errors.New("slow down")}
+		}
+		return send()
+	}}
+	return s
+}
+
+// throttle selects the requests to refuse, and empties the log.
+func (s *throttlingServer) throttle(retryAfter time.Duration, refuses func(verb string) bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.retryAfter, s.refuses, s.requests = retryAfter, refuses, nil
+}
+
+func (s *throttlingServer) count() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.requests)
+}
+
+// onlyNext selects one request.
+func onlyNext() func(string) bool {
+	seen := 0
+	return func(string) bool {
+		seen++
+		return seen == 1
+	}
+}
+
+func TestLeaseOutlastsARetryAfterBeyondItsTTL(t *testing.T) {
+	for _, ttl := range []time.Duration{time.Second, 15 * time.Second, 30 * time.Second} {
+		scenario(t, ttl.String(), func(t *testing.T, m *memory) {
+			s := newThrottlingServer(m)
+			c, _ := open(t, s, records.Options{})
+			l := must(c.With(pawl.Options{TTL: ttl}).Mutex("x").Lock(t.Context()))
+			s.throttle(32*time.Second, onlyNext())
+			time.Sleep(2 * time.Minute)
+			check(t, l.Unlock())
+		})
+	}
+}
+
+func TestOnlyRenewalsComeBeforeRetryAfter(t *testing.T) {
+	const retryAfter = 32 * time.Second
+	for name, second := range map[string]func(string) bool{"accepted": nil, "with a shorter pause": onlyNext()} {
+		scenario(t, "the early renewal is "+name, func(t *testing.T, m *memory) {
+			s := newThrottlingServer(m)
+			d := newDriver(t, s)
+			h := acquire(t, d, driver.Exclusive, "a:1", time.Minute)
+			s.throttle(retryAfter, onlyNext())
+			end := time.Now().Add(retryAfter)
+			d.Inspect(t.Context(), "x")
+			s.throttle(time.Second, second)
+			check(t, renew(t, d, h))
+			if !time.Now().Before(end) {
+				t.Fatal("the renewal has waited for the whole pause")
+			}
+			check(t, d.Release(t.Context(), h, driver.End{}))
+			if early := time.Until(end); early > 0 {
+				t.Errorf("a release came %v early", early)
+			}
+		})
+	}
+}
+
+func TestRenewalKeepsToARetryAfterThatItCanAfford(t *testing.T) {
+	scenario(t, "", func(t *testing.T, m *memory) {
+		s := newThrottlingServer(m)
+		d := newDriver(t, s)
+		h := acquire(t, d, driver.Exclusive, "a:1", 10*time.Minute)
+		s.throttle(32*time.Second, onlyNext())
+		began := time.Now()
+		check(t, renew(t, d, h))
+		if took := time.Since(began); took < 32*time.Second {
+			t.Errorf("the renewal was repeated after %v", took)
+		}
+	})
+}
+
+func TestRateOfEarlyRenewalsIsBounded(t *testing.T) {
+	scenario(t, "", func(t *testing.T, m *memory) {
+		s := newThrottlingServer(m)
+		c, _ := open(t, s, records.Options{})
+		for range 20 {
+			defer must(c.Semaphore("x", 20).Lock(t.Context())).Unlock()
+			time.Sleep(time.Second) // Each has a hold and a time of renewal of its own.
+		}
+		s.throttle(time.Minute, func(verb string) bool { return verb == "put" })
+		time.Sleep(30 * time.Second)
+		if n := s.count(); n < 2*5 || n > 2*10 {
+			t.Errorf("%d requests within a TTL, want five to ten renewals with a read each", n)
+		}
+	})
+}
+
+func TestRequestThatWaitsForRetryAfterDelaysNoRenewal(t *testing.T) {
+	scenario(t, "", func(t *testing.T, m *memory) {
+		s := newThrottlingServer(m)
+		d := newDriver(t, s)
+		h := acquire(t, d, driver.Exclusive, "a:1", 10*time.Second)
+		s.throttle(9*time.Second, onlyNext())
+		var reader sync.WaitGroup
+		defer reader.Wait()
+		reader.Go(func() {
+			if _, err := d.Inspect(t.Context(), "x"); err != nil {
+				t.Errorf("the request that has waited: %v", err)
+			}
+		})
+		time.Sleep(3 * time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		check(t, d.Renew(ctx, []driver.Hold{h})[0])
+	})
 }
