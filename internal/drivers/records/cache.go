@@ -27,6 +27,7 @@ type entry struct {
 	renewalInDoubt bool // the last write of a renewal had an unknown outcome; guarded by busy
 
 	writeTook time.Duration // the last successful write; guarded by busy
+	latencies latencies     // guarded by busy
 	gaps      gaps          // guarded by busy
 	urgent    urgentHold    // guarded by busy
 	streak    int           // writes since the last read or pause; guarded by busy
@@ -36,7 +37,7 @@ type entry struct {
 	idle      *list.Element
 	idleBytes int
 	snapshot  *snapshot
-	current   bool // snapshot is probably the latest version: this driver wrote it, or a watch delivered it
+	current   bool // snapshot is probably the latest version: this driver wrote it, a watch delivered it, or see slow.go
 	listeners map[string]*listener
 	leaving   []string      // the IDs of the places whose Leave is in progress
 	releases  *releaseBatch // the one that further releases can join, or nil
@@ -126,4 +127,11 @@ func (d *Driver) invalidate(e *entry) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	e.current = false
+}
+
+// assumeCurrent lets the next request for e write on the cached version, although that comes from a read.
+func (d *Driver) assumeCurrent(e *entry) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	e.current = true
 }

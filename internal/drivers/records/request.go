@@ -145,10 +145,12 @@ func (d *Driver) plan(e *entry, s *snapshot, req *request) (*change, error) {
 // read returns the latest version of e's record. The caller holds e.busy.
 func (d *Driver) read(ctx context.Context, e *entry) (*snapshot, error) {
 	before, _ := d.cached(e)
+	sent := localNow()
 	o, err := d.get(ctx, e.key)
 	if err != nil {
 		return nil, err
 	}
+	e.latencies.add(duration(localNow() - sent))
 	doc, err := d.decodeFor(e, o)
 	if err != nil {
 		d.invalidate(e)
@@ -208,10 +210,13 @@ func (d *Driver) write(ctx context.Context, e *entry, req *request, c *change, b
 	}
 	if err != nil {
 		e.throttle.note(err)
-		d.invalidate(e)
+		if !d.keepsCachedVersion(ctx, e, req) {
+			d.invalidate(e)
+		}
 		return nil, err
 	}
 	e.writeTook = duration(localNow() - sent)
+	e.latencies.add(e.writeTook)
 	d.clock.update(o.Now, sent)
 	s := c.view.written(o, c.doc)
 	d.install(e, before, s, fromWrite)

@@ -81,6 +81,9 @@ func (x *execution) round(ctx context.Context) error {
 	if err := x.yieldToRenewals(ctx, c); err != nil {
 		return err
 	}
+	if err := x.postponeRenewal(ctx, c); err != nil {
+		return err
+	}
 	if err := x.endStreak(ctx, c); err != nil {
 		return err
 	}
@@ -197,7 +200,7 @@ func (x *execution) backOff(ctx context.Context, c *change) error {
 	return x.pause(ctx, pause)
 }
 
-// giveWay ends the request without c, because other processes need the record.
+// giveWay ends the request without c, because other processes need the record or the time is too short.
 func (x *execution) giveWay(c *change, why error) error {
 	return x.req.finish(x.entry, c.view.snapshot, fmt.Errorf("%s: %s: %w", x.driver.opts.Backend, x.entry.key, why))
 }
