@@ -166,7 +166,7 @@ func (a *api) classify(s *statusError, retryAfter time.Duration) error {
 	case code == http.StatusForbidden && strings.Contains(s.Message, "because it is being terminated"):
 		return fail(driver.ErrDenied, "create the namespace again when it is gone, or choose another")
 	case code == http.StatusForbidden && strings.Contains(s.Message, "exceeded quota"):
-		return fail(driver.ErrDenied, "raise the quota for Leases, or shorten the retention")
+		return fail(records.ErrQuota, "raise the quota for Leases, or shorten the retention")
 	case code == http.StatusForbidden:
 		return fail(driver.ErrDenied, "bind a Role in the namespace "+a.namespace+
 			" that allows get, create, patch, watch, list and delete on leases.coordination.k8s.io")

@@ -23,6 +23,11 @@ const (
 	closeDelay  = 700 * time.Millisecond
 	deleteDelay = 300 * time.Millisecond
 
+	// While a quota is full, a driver sweeps at most once in quotaSweepInterval, or in a retention period if that is
+	// shorter. A denied request waits for that sweep for at most quotaSweepWait.
+	quotaSweepInterval = time.Minute
+	quotaSweepWait     = 2 * time.Second
+
 	maxDeletes  = 4 // in flight
 	maxRefusals = 8 // of deletes in a row, after which a sweep takes all to be refused
 )
@@ -30,7 +35,8 @@ const (
 // cleanup is the state of the automatic cleanup.
 type cleanup struct {
 	periodic, early sync.Once
-	earlySweep      task.Group
+	earlySweeps     task.Group  // those before their period, which Close waits for
+	nextQuotaSweep  int64       // the local time from which a full quota starts another; guarded by Driver.mu
 	closing         atomic.Bool // no further name may be held for a delete
 	failures        driverkit.CleanupFailures
 	holding         task.Group    // the deletes that hold a name
@@ -54,10 +60,13 @@ func (d *Driver) retention() time.Duration {
 	return max(d.opts.Retention, 2*d.opts.Skew)
 }
 
+// cleansUp reports whether the automatic cleanup is on.
+func (d *Driver) cleansUp() bool { return d.opts.Retention >= 0 && d.opts.Skew >= 0 }
+
 // scheduleCleanup follows every write, so a driver that only reads deletes nothing. created is the key of the record
 // that the write has created, or "".
 func (d *Driver) scheduleCleanup(created string) {
-	if d.opts.Retention < 0 || d.opts.Skew < 0 {
+	if !d.cleansUp() {
 		return
 	}
 	d.cleanup.periodic.Do(func() {
@@ -67,22 +76,56 @@ func (d *Driver) scheduleCleanup(created string) {
 		})
 	})
 	if created != "" && rand.N(earlySweepOdds) == 0 {
-		d.cleanup.early.Do(func() { d.startEarlySweep(created) })
+		// The sweep may not get far, so it begins at a random prefix of the key. Otherwise many records in use among the
+		// first keys would hide the rest from every such sweep.
+		d.cleanup.early.Do(func() { d.startEarlySweep(created[:1+rand.N(len(created))]) })
 	}
 }
 
-// startEarlySweep starts the sweep that Close waits for. It may not get far, so it begins at a random prefix of a key
-// that the driver has created. Otherwise many records in use among the first keys would hide the rest from every such
-// sweep.
-func (d *Driver) startEarlySweep(created string) {
-	start := created[:1+rand.N(len(created))]
-	d.cleanup.earlySweep.Add(1)
+// sweepForQuota follows an acquisition that has failed with ErrQuota. Unused records may fill the quota, and the process
+// may exit on that error, even without Close. So it starts a sweep and waits for it, but leaves half of the time of ctx,
+// so that the caller sees the denial and not a timeout.
+func (d *Driver) sweepForQuota(ctx context.Context) {
+	if !d.cleansUp() {
+		return
+	}
+	d.startQuotaSweep()
+	wait := quotaSweepWait
+	if deadline, ok := ctx.Deadline(); ok {
+		wait = min(wait, time.Until(deadline)/2)
+	}
+	ctx, cancel := context.WithTimeout(ctx, wait)
+	defer cancel()
+	select {
+	case <-d.cleanup.earlySweeps.Idle():
+	case <-ctx.Done():
+	}
+}
+
+// startQuotaSweep starts an early sweep, unless one is running or the last one for a quota was recent.
+func (d *Driver) startQuotaSweep() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	select {
+	case <-d.cleanup.earlySweeps.Idle():
+	default:
+		return
+	}
+	if now := localNow(); now >= d.cleanup.nextQuotaSweep {
+		d.cleanup.nextQuotaSweep = now + min(quotaSweepInterval, d.retention()).Microseconds()
+		d.startEarlySweep("")
+	}
+}
+
+// startEarlySweep starts a sweep that Close waits for, at the key start. It does not block.
+func (d *Driver) startEarlySweep(start string) {
+	d.cleanup.earlySweeps.Add(1)
 	started := d.life.Go(func() {
-		defer d.cleanup.earlySweep.Add(-1)
+		defer d.cleanup.earlySweeps.Add(-1)
 		d.sweepInBackground(start)
 	})
 	if !started {
-		d.cleanup.earlySweep.Add(-1)
+		d.cleanup.earlySweeps.Add(-1)
 	}
 }
 

@@ -66,7 +66,7 @@ func New(s Store, o Options) *Driver {
 // Close implements [driver.Driver]. It gives a short-lived process's cleanup up to a second to finish.
 func (d *Driver) Close() error {
 	if d.life.Err() == nil {
-		d.cleanup.earlySweep.Wait(closeDelay)
+		d.cleanup.earlySweeps.Wait(closeDelay)
 		d.cleanup.closing.Store(true)
 		d.cleanup.holding.Wait(deleteDelay)
 	}

@@ -134,6 +134,9 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 	}
 	err := p.driver.do(ctx, p.req.Name, req)
 	p.unknown = append(p.unknown, req.unknown...)
+	if errors.Is(err, ErrQuota) {
+		p.driver.sweepForQuota(ctx)
+	}
 	err = p.tolerateDenial(err)
 	if p.req.Wait && errors.Is(err, errCongested) { // The backend works, and the name is busy.
 		err = &driver.HeldError{Ahead: -1, Again: task.Jitter(p.driver.opts.Poll)}

@@ -74,6 +74,10 @@ type TwoStepDeleter interface {
 // ErrConflict means that the record is not the version that a write or a delete was based on.
 var ErrConflict = errors.New("the record has changed")
 
+// ErrQuota is the driver.ErrDenied of a backend that creates no further record because it has too many. The driver then
+// cleans up.
+var ErrQuota = fmt.Errorf("%w", driver.ErrDenied)
+
 // ErrNotARecord means that Get has found an object that cannot be a record. Listings and cleanup skip it.
 var ErrNotARecord = fmt.Errorf("%w: the object is not a lock", driver.ErrInvalid)
 

@@ -133,7 +133,8 @@ func TestOnlyRenewalsComeBeforeRetryAfter(t *testing.T) {
 }
 
 func TestRenewalKeepsToARetryAfterThatItCanAfford(t *testing.T) {
-	scenario(t, "", func(t *testing.T, m *memory) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newMemory()
 		s := newThrottlingServer(m)
 		d := newDriver(t, s)
 		h := acquire(t, d, driver.Exclusive, "a:1", 10*time.Minute)
@@ -147,7 +148,8 @@ func TestRenewalKeepsToARetryAfterThatItCanAfford(t *testing.T) {
 }
 
 func TestRateOfEarlyRenewalsIsBounded(t *testing.T) {
-	scenario(t, "", func(t *testing.T, m *memory) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newMemory()
 		s := newThrottlingServer(m)
 		c, _ := open(t, s, records.Options{})
 		for range 20 {
@@ -163,7 +165,8 @@ func TestRateOfEarlyRenewalsIsBounded(t *testing.T) {
 }
 
 func TestRequestThatWaitsForRetryAfterDelaysNoRenewal(t *testing.T) {
-	scenario(t, "", func(t *testing.T, m *memory) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newMemory()
 		s := newThrottlingServer(m)
 		d := newDriver(t, s)
 		h := acquire(t, d, driver.Exclusive, "a:1", 10*time.Second)
