@@ -2,11 +2,12 @@
 // rate, and hold a lease each. The whole backend then has a [Fault], and recovers. [Measure] counts what the clients do
 // meanwhile, and [Run] judges that.
 //
-// The servers are real, but their capacity is a [Model].
+// The capacity of the backend is a [Model]. In real time the servers are real, and in fake time they are models too.
 package loadtest
 
 import (
 	"cmp"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -23,7 +24,7 @@ type Harness struct {
 	// Period is the length of a period in fake time. 0: a minute.
 	Period time.Duration
 
-	// Faults are the faults that the backend can have. nil: all.
+	// Faults are the faults that the backend can have. nil: those of the variable [Faults].
 	Faults []Fault
 
 	// Requests and Connections are the most that a call may send and open, on average in each period of a fault.
@@ -71,7 +72,7 @@ func (h Harness) run(t *testing.T, f Fault, period time.Duration) {
 	if !r.Recovered {
 		t.Errorf("service has not returned after %v", maxRecovery)
 	}
-	sparesLeases := f == ShortStall || f == Slow && !h.SlowEndsLeases
+	sparesLeases := f == ShortStall || f == Slow && !h.SlowEndsLeases || slices.Contains(HTTPFaults, f)
 	if sparesLeases && len(r.LostLeases) > 0 {
 		t.Errorf("leases were lost: %v", r.LostLeases)
 	}

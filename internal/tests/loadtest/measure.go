@@ -37,6 +37,8 @@ type Backend struct {
 
 	// Disconnect and Refuse begin the faults of those names. A backend that has no such fault leaves the field nil.
 	Disconnect, Refuse func() (end func())
+
+	http *HTTPServer // nil unless the backend is from HTTPServer.Backend
 }
 
 // Client is pawl, or a peer to compare it with.
