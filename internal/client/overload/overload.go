@@ -19,8 +19,8 @@
 // such loss lowers the estimate of the work, so a queue that is long but keeps up soon serves the client again.
 //
 // A fair waiter cannot be served after later ones, so one that yields leaves the queue for good. That needs better
-// reasons: only its deadline makes it late, and only the waiters ahead show an overload, never a slow holder. A
-// candidate of an election is never late.
+// reasons: only its deadline makes it late, and only several waiters ahead show an overload, never a slow holder.
+// A candidate of an election is never late.
 //
 // # An example
 //
@@ -97,9 +97,10 @@ func (l Lease) cameTooLate(now driver.Instant) bool {
 	return (l.CoversWork || l.Brief) && (cutShort || l.OthersLeft)
 }
 
-// waitedForQueue reports whether the waiters ahead explain most of the wait for l, if their leases were as long.
+// waitedForQueue reports whether the waiters ahead explain most of the wait for l, if their leases were as long. A single
+// one is no queue: it may have become the holder at once, and then l has waited for one slow holder.
 func (l Lease) waitedForQueue(now driver.Instant) bool {
-	return 2*l.timeAhead(now.Sub(l.Acquired)) > l.Acquired.Sub(l.Since)
+	return l.Ahead > 1 && 2*l.timeAhead(now.Sub(l.Acquired)) > l.Acquired.Sub(l.Since)
 }
 
 // estimate is what a client knows about a lock that has reached a caller too late.

@@ -25,6 +25,8 @@ func TestWhichLeasesShowAnOverload(t *testing.T) {
 	fair := Wait{Since: at(0), Cancellable: true, Deadline: at(1000), Fair: true}
 	fairInQueue := fair
 	fairInQueue.Ahead = 9
+	fairBehindOne := fair
+	fairBehindOne.Ahead = 1
 	for _, c := range []struct {
 		name  string
 		lease Lease
@@ -41,6 +43,7 @@ func TestWhichLeasesShowAnOverload(t *testing.T) {
 		{"it ignores its deadline", Lease{Wait: timed, Acquired: at(900), CoversWork: true}, 1200, false},
 		{"and others leave meanwhile", Lease{Wait: timed, Acquired: at(900), CoversWork: true, OthersLeft: true}, 1200, true},
 		{"fair, behind a slow holder", Lease{Wait: fair, Acquired: at(900), CoversWork: true}, 1000, false},
+		{"fair, behind one waiter", Lease{Wait: fairBehindOne, Acquired: at(550), CoversWork: true}, 1000, false},
 		{"fair, behind a queue", Lease{Wait: fairInQueue, Acquired: at(900), CoversWork: true}, 1000, true},
 	} {
 		l := new(Lock)

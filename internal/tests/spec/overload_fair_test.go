@@ -83,6 +83,29 @@ func TestSlowHolderMakesNoFairWaiterGiveUp(t *testing.T) {
 	}
 }
 
+// The slow holder is still a waiter when the next caller arrives, so the backend reports a queue ahead of that caller.
+func TestSlowHolderThatWasQueuedMakesNoFairWaiterGiveUp(t *testing.T) {
+	const ms = time.Millisecond
+	inWorld(t, func(t *world) {
+		clients := t.replicas(2, ms)
+		// behind calls the second client, after a holder and a waiter that keep the lock for the given times.
+		behind := func(holder, waiter, timeout, work time.Duration) error {
+			var others sync.WaitGroup
+			defer others.Wait()
+			for _, d := range []time.Duration{holder, waiter} {
+				others.Go(func() { clients[0].FairMutex("x").Do(t.Context(), sleepFor(d)) })
+				time.Sleep(10 * ms)
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), timeout)
+			defer cancel()
+			return clients[1].FairMutex("x").Do(ctx, sleepFor(work))
+		}
+		want(t, "the call behind the slow holder", behind(40*ms, 550*ms, time.Second, 500*ms), errCutShort)
+		time.Sleep(time.Second)
+		want(t, "a call that has enough time", behind(300*ms, 300*ms, 700*ms, 10*ms), nil)
+	})
+}
+
 // The client still remembers an overload when a slow holder delays a short queue.
 func TestShortFairQueueIsServedAfterAnOverload(t *testing.T) {
 	inWorld(t, func(t *world) {

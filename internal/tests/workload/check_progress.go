@@ -1,8 +1,11 @@
 package workload
 
 import (
+	"errors"
 	"slices"
 	"time"
+
+	"github.com/pawl-lock/pawl"
 )
 
 // idleLimit is how long a lock may stay unused while callers wait for it.
@@ -191,13 +194,36 @@ func checkFairness(a *analysis) {
 			for _, c := range a.calls[name] {
 				lead := l.Call.Began - c.Began
 				overtaken := queues(c) && lead > a.idleLimit() &&
-					min(c.Answered, c.waiting().to) > l.Granted+a.Traits.Slack
+					min(c.Answered, c.waiting().to) > l.Granted+a.Traits.Slack && !a.mayLeaveQueue(c, l.Granted)
 				if overtaken && lead > a.idleLimit()+a.contention(name, span{c.Began, l.Granted}) {
 					a.failf("%v overtakes %v, which came %v earlier", l, c, lead)
 				}
 			}
 		}
 	}
+}
+
+// mayLeaveQueue reports whether the guarantees allow the waiter c to have left its queue, if the lock would have reached
+// it at the given moment: it waits for a fair lock in an overload, and its deadline leaves too little time for its work.
+func (a *analysis) mayLeaveQueue(c *Call, reached Moment) bool {
+	lock := c.Step.Locks[0]
+	hasDeadline := c.Deadline || c.Step.Wait > 0
+	if lock.Kind != Fair || !hasDeadline || !errors.Is(c.Err, pawl.ErrHeld) {
+		return false
+	}
+	beganOverload := func(l *Lease) bool { return l.Done < reached && a.cameTooLateBehindQueue(l) }
+	return c.waiting().to-reached < c.Step.Work.Std() && slices.ContainsFunc(a.leases[lock.Name], beganOverload)
+}
+
+// cameTooLateBehindQueue reports whether the caller of l left during its work, and had found several waiters ahead of it.
+func (a *analysis) cameTooLateBehindQueue(l *Lease) bool {
+	ahead := 0
+	for _, other := range a.calls[l.Name] {
+		if other != l.Call && other.Began < l.Call.Began+a.roundTrips(1) && l.Call.Began < other.Answered {
+			ahead++
+		}
+	}
+	return l.Granted < l.Call.Cancelled && l.Call.Cancelled <= l.Done && ahead > 1
 }
 
 // contention returns by how much the calls for name during s can delay a request.

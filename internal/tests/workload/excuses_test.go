@@ -84,6 +84,43 @@ func TestDeadWaiterMayDelayQueueLongAfterItsCrash(t *testing.T) {
 	}
 }
 
+func TestFairWaiterMayLeaveInAnOverload(t *testing.T) {
+	// The fourth call gets the lock too late, behind a holder and two waiters. The sixth times out behind the fifth.
+	locks := []Lock{{Kind: Fair, Name: mutexName}}
+	queued := Step{Do: "lock", Locks: locks, Work: second}
+	tooLate := Step{Do: "lock", Locks: locks, Work: second, Timeout: 3500 * millisecond}
+	holder := Step{Do: "lock", Locks: locks, Work: 3 * second, At: 10 * second}
+	leaving := Step{Do: "lock", Locks: locks, Work: second, At: 10 * second, Timeout: 2 * second}
+	next := Step{Do: "lock", Locks: locks, At: 11 * second}
+
+	cases := map[string]struct {
+		change   func(h *History, leaving *Call)
+		rejected bool
+	}{
+		"its work needs more time":   {func(*History, *Call) {}, false},
+		"it has time for its work":   {func(_ *History, c *Call) { c.Step.Work = 100 * millisecond }, true},
+		"it has no deadline":         {func(_ *History, c *Call) { c.Deadline = false }, true},
+		"it gets another error":      {func(_ *History, c *Call) { c.Err = pawl.ErrUnavailable }, true},
+		"no caller was reached late": {func(h *History, _ *Call) { h.Calls[3].Cancelled = 0 }, true},
+		"that one had a short queue": {func(h *History, _ *Call) { h.Calls[1].Answered = h.Calls[1].Began }, true},
+		"it is a candidate": {func(h *History, _ *Call) {
+			for _, c := range h.Calls {
+				c.Step.Locks = []Lock{{Kind: Leader, Name: mutexName}}
+			}
+		}, true},
+	}
+	for name, c := range cases {
+		t.Run(name, func(t *testing.T) {
+			h := record(t, queued, queued, queued, tooLate, holder, leaving, next)
+			left := h.Calls[5]
+			left.Cancelled = h.Calls[6].Leases[0].Granted + 500*time.Millisecond
+			left.Answered, left.Ended = left.Cancelled, left.Cancelled
+			c.change(h, left)
+			expect(t, h, "fairness", c.rejected)
+		})
+	}
+}
+
 func TestShortLeaseOfAllMayEndDuringPollsOfOthers(t *testing.T) {
 	all := Step{Do: "all", Locks: segments, Work: 10 * second}
 
