@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	// tokensPerWin pays for the copies that pass a failed member of a cluster that is slow as well.
-	tokensPerWin = 5
+	// creditsPerWin pays for the copies that pass a failed member of a cluster that is slow as well.
+	creditsPerWin = 5
 
 	// maxHedgeDelay is half the time of a TryLock, which so passes a hung member even right after a slow response.
 	maxHedgeDelay = time.Second
@@ -21,18 +21,18 @@ const (
 
 // budget decides whether a request may send a further copy. It is safe for concurrent use, and reads no clock.
 //
-// A copy costs one token. A response within hedgeDelay earns one. So with one of three members hung, 300 requests earn
-// 200 tokens for the 100 that wait. A cluster that is slow as a whole earns none, and gets only a probe: one copy in each
+// A copy costs one credit. A response within hedgeDelay earns one. So with one of three members hung, 300 requests earn
+// 200 credits for the 100 that wait. A cluster that is slow as a whole earns none, and gets only a probe: one copy in each
 // delay for the whole driver.
 //
-// A charged copy that responds first earns tokensPerWin. If it was quick, as the first probe after an election is, it
-// earns a token for every request in progress.
+// A charged copy that responds first earns creditsPerWin. If it was quick, as the first probe after an election is, it
+// earns a credit for every request in progress.
 //
-// There is at most one token for each request in progress, so a healthy period saves none for a later stall.
+// There is at most one credit for each request in progress, so a healthy period saves none for a later stall.
 type budget struct {
 	mu        sync.Mutex
 	requests  int // in progress
-	tokens    int
+	credits   int
 	probed    time.Time     // when the last probe was allowed
 	quick     time.Time     // when the last response within hedgeDelay arrived
 	responded time.Time     // when the last response arrived
@@ -50,13 +50,13 @@ func (b *budget) end() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.requests--
-	b.tokens = min(b.tokens, b.requests)
+	b.credits = min(b.credits, b.requests)
 }
 
 // success describes the copy of a request that has succeeded first.
 type success struct {
 	latency time.Duration
-	charged bool // the copy has cost a token or the probe
+	charged bool // the copy has cost a credit or the probe
 }
 
 // earn records the success of a request.
@@ -71,11 +71,11 @@ func (b *budget) earn(now time.Time, s success) {
 	}
 	switch {
 	case s.charged && isQuick: // The cluster is fast, so the other requests that are late have probably been lost.
-		b.tokens = b.requests
+		b.credits = b.requests
 	case s.charged:
-		b.tokens += tokensPerWin
+		b.credits += creditsPerWin
 	case isQuick:
-		b.tokens++
+		b.credits++
 	}
 }
 
@@ -94,14 +94,14 @@ func (b *budget) delayLocked(now time.Time) time.Duration {
 	return min(b.latency+b.latency/4, maxHedgeDelay)
 }
 
-// spendToken spends a token, and reports whether there was one.
-func (b *budget) spendToken() bool {
+// spendCredit spends a credit, and reports whether there was one.
+func (b *budget) spendCredit() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.tokens == 0 {
+	if b.credits == 0 {
 		return false
 	}
-	b.tokens--
+	b.credits--
 	return true
 }
 

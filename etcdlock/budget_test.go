@@ -11,8 +11,8 @@ var (
 	slowResponse  = success{latency: 400 * time.Millisecond}
 )
 
-// tokensAfter returns how many copies the waiting requests may send once others have succeeded.
-func tokensAfter(waiting, succeeded int, s success) (tokens int) {
+// creditsAfter returns how many copies the waiting requests may send once others have succeeded.
+func creditsAfter(waiting, succeeded int, s success) (credits int) {
 	var b budget
 	for range waiting + succeeded {
 		b.begin()
@@ -21,10 +21,10 @@ func tokensAfter(waiting, succeeded int, s success) (tokens int) {
 		b.earn(someTime, s)
 		b.end()
 	}
-	for b.spendToken() {
-		tokens++
+	for b.spendCredit() {
+		credits++
 	}
-	return tokens
+	return credits
 }
 
 func TestBudgetPaysForCopiesOnlyIfTheyHelp(t *testing.T) {
@@ -36,12 +36,12 @@ func TestBudgetPaysForCopiesOnlyIfTheyHelp(t *testing.T) {
 		"one of three members is hung": {1000, 2000, quickResponse, 1000},
 		"few responses are quick":      {1000, 10, quickResponse, 10},
 		"the cluster is slow":          {1000, 2000, slowResponse, 0},
-		"a probe has won":              {1000, 1, success{latency: time.Second, charged: true}, tokensPerWin},
+		"a probe has won":              {1000, 1, success{latency: time.Second, charged: true}, creditsPerWin},
 		"a probe has won quickly":      {1000, 1, success{latency: time.Millisecond, charged: true}, 1000},
 		"nothing waits":                {0, 2000, quickResponse, 0},
 	} {
-		if got := tokensAfter(c.waiting, c.succeeded, c.success); got != c.want {
-			t.Errorf("%s: %d tokens, want %d", what, got, c.want)
+		if got := creditsAfter(c.waiting, c.succeeded, c.success); got != c.want {
+			t.Errorf("%s: %d credits, want %d", what, got, c.want)
 		}
 	}
 }

@@ -14,7 +14,7 @@ const (
 	maxHedged  = 10                     // copies of one request that are in flight at once
 	budgetPoll = hedgeDelay / 2         // how often a copy that is due checks the budget
 
-	// paidHeadStart is by how many copies later the gaps begin to grow, if tokens pay for the copies.
+	// paidHeadStart is by how many copies later the gaps begin to grow, if credits pay for the copies.
 	paidHeadStart = 2
 )
 
@@ -84,10 +84,10 @@ func (c *copies) allowsCopy(now time.Time) bool {
 	case c.budget == nil:
 		return waited >= c.firstDue()
 	case c.pending == 0: // all have refused, but a leader may be elected soon
-		return c.budget.spendToken() || c.budget.spendProbe(now)
+		return c.budget.spendCredit() || c.budget.spendProbe(now)
 	case waited < max(c.firstDue(), c.budget.delay(now)):
 		return false
-	case c.budget.spendToken():
+	case c.budget.spendCredit():
 		return true
 	}
 	return waited >= c.gap(c.sent) && c.budget.spendProbe(now)

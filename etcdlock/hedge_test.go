@@ -143,7 +143,7 @@ func TestBudgetFailsNoMoreCallsBesideOneFailedMember(t *testing.T) {
 	}
 }
 
-// The first calls after a slow period find no token, a long delay, and a probe that was just spent.
+// The first calls after a slow period find no credit, a long delay, and a probe that was just spent.
 func TestHungMemberIsPassedRightAfterASlowPeriod(t *testing.T) {
 	for _, c := range []struct {
 		calls
@@ -167,7 +167,7 @@ func TestHungMemberIsPassedRightAfterASlowPeriod(t *testing.T) {
 	}
 }
 
-// What the followers forward to a leader that hangs is lost. No new call earns a token here.
+// What the followers forward to a leader that hangs is lost. No new call earns a credit here.
 func TestRequestsRecoverFromAHungLeader(t *testing.T) {
 	for election := time.Second; election <= 2*time.Second; election += 100 * time.Millisecond {
 		for _, timeout := range []time.Duration{tryLockTime, 3 * time.Second, 5 * time.Second} {
