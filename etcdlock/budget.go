@@ -70,7 +70,7 @@ func (b *budget) earn(now time.Time, s success) {
 		b.quick = now
 	}
 	switch {
-	case s.charged && isQuick: // The cluster is fast, so the other requests that are late have probably been lost.
+	case s.charged && isQuick: // The cluster is fast, so the other requests that still wait have probably been lost.
 		b.credits = b.requests
 	case s.charged:
 		b.credits += creditsPerWin
@@ -79,7 +79,7 @@ func (b *budget) earn(now time.Time, s success) {
 	}
 }
 
-// delay returns how long a copy may take before it counts as late. That is hedgeDelay, unless all recent responses
+// delay returns how long a copy may take before a hedge follows it. That is hedgeDelay, unless all recent responses
 // were slow. Then it is a quarter more than the latency of the last one, but at most maxHedgeDelay.
 func (b *budget) delay(now time.Time) time.Duration {
 	b.mu.Lock()

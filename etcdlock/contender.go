@@ -21,7 +21,7 @@ import (
 //
 // reset returns it from any state to stateNew, without a lease: after a refusal, Leave, Release, or the loss of its key.
 //
-// If the response to the request that creates the key is lost, the lease is marked as tainted and Try has an unknown
+// If the response to the request that creates the key is lost, the lease becomes tainted and Try has an unknown
 // outcome. Leave then revokes the lease, which deletes the key or makes the request fail when it arrives.
 type contender struct {
 	driver *Driver

@@ -25,7 +25,7 @@ type hedging struct {
 	delay      time.Duration   // before the second copy
 	retryFor   time.Duration   // for how long a request that all members refuse is retried, from the first refusal
 	budget     *budget         // nil: each copy is sent when it is due
-	abandoned  <-chan struct{} // once it is closed, no further copy is sent; may be nil
+	callerLeft <-chan struct{} // once it is closed, no further copy is sent; may be nil
 	translate  func(context.Context, error) error
 }
 
@@ -54,7 +54,7 @@ func (c *copies) isOver(now time.Time) bool {
 	switch {
 	case c.pending > 0:
 		return false
-	case !c.refused, c.isAbandoned():
+	case !c.refused, c.callerHasLeft():
 		return true
 	}
 	return !c.nextIsFree() && now.Sub(c.firstRefused)+c.pause(now) > c.retryFor
@@ -64,9 +64,9 @@ func (c *copies) isOver(now time.Time) bool {
 // other member after a refusal.
 func (c *copies) nextIsFree() bool { return c.sent == 0 || (c.refused && c.refusals < c.members) }
 
-func (c *copies) isAbandoned() bool {
+func (c *copies) callerHasLeft() bool {
 	select {
-	case <-c.abandoned:
+	case <-c.callerLeft:
 		return true
 	default:
 		return false
@@ -77,7 +77,7 @@ func (c *copies) isAbandoned() bool {
 func (c *copies) allowsCopy(now time.Time) bool {
 	waited := now.Sub(c.lastSent)
 	switch {
-	case c.pending >= c.maxPending, c.isAbandoned():
+	case c.pending >= c.maxPending, c.callerHasLeft():
 		return false
 	case c.nextIsFree():
 		return true

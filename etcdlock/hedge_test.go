@@ -290,15 +290,15 @@ func TestOutcomeOfSeveralCopies(t *testing.T) {
 	}
 }
 
-func TestAbandonedRequestSendsNoFurtherCopy(t *testing.T) {
+func TestRequestWithoutACallerSendsNoFurtherCopy(t *testing.T) {
 	for what, failed := range map[string]member{"hung": hung, "leaderless": leaderless} {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
-			abandoned := make(chan struct{})
-			close(abandoned)
+			callerLeft := make(chan struct{})
+			close(callerLeft)
 			m := newModelCluster(failed, failed, failed)
-			m.send(ctx, sendOptions{writes: true, abandoned: abandoned})
+			m.send(ctx, sendOptions{writes: true, callerLeft: callerLeft})
 			synctest.Wait()
 			if got := len(m.copies); got != 1 {
 				t.Errorf("%s: %d copies, want 1", what, got)
@@ -353,12 +353,12 @@ func TestGrantForARenewalNeedsNoBudget(t *testing.T) {
 		t.Fatal(err)
 	}
 	if budgeted.Load() > 0 {
-		t.Error("the request is not marked as a renewal")
+		t.Error("the request is not recognized as a renewal")
 	}
 }
 
 // A member that forwards a request to a leader that has just died refuses it only after seconds.
-func TestLateRefusalIsRetriedWithOneMember(t *testing.T) {
+func TestDelayedRefusalIsRetriedWithOneMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newModelCluster(func(context.Context) error {
 			time.Sleep(7 * time.Second)

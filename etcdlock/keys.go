@@ -26,7 +26,7 @@ const (
 	formLeader     = byte('l')
 	formPeerLeader = byte('L') // a leader with Options.PeerToken
 	formOnce       = byte('o')
-	formMinHold    = byte('k') // no contender: marks the key of a released hold that keeps the name held
+	formMinHold    = byte('k') // no contender: the marker beside the key of a released hold that keeps the name held
 	formResult     = byte('y') // no contender: the result of a Once
 	formUnknown    = byte('?') // any other, as a later version may write it: it excludes everybody
 )

@@ -36,14 +36,14 @@ func (l *lease) nextKeepAlive() time.Duration { return max(l.ttl/4-l.age(), l.tt
 // leasePool grants leases and keeps the idle ones, so that most acquisitions need no request for one.
 //
 // A lease has one owner. Whoever gets one from get or grant ends its ownership in one of three ways: put, if no key is
-// attached to it; revoke or discard, which also delete its keys and make every late request for it fail; or by leaving
+// attached to it; revoke or discard, which also delete its keys and make every delayed request for it fail; or by leaving
 // it to expire with the keys of a result, a minimum hold or a batch of renewed holds.
 type leasePool struct {
 	driver  *Driver
 	client  pb.LeaseClient
 	streams chan keepAliveStream // idle ones
 
-	abandoned atomic.Int32 // requests for leases whose callers have left
+	withoutCaller atomic.Int32 // requests for leases whose callers have left
 
 	mu   sync.Mutex
 	idle map[int64][]*lease // by requested seconds, the most recently used last
@@ -80,30 +80,30 @@ func (p *leasePool) get(ctx context.Context, ttl time.Duration) (*lease, error) 
 	}
 }
 
-// maxAbandonedGrants limits the requests for leases that go on without a caller, and so their goroutines in an outage.
-const maxAbandonedGrants = 64
+// maxGrantsWithoutCaller limits the requests for leases that go on without a caller, and so their goroutines in an outage.
+const maxGrantsWithoutCaller = 64
 
 // grant returns a new lease. If ctx ends first, no further copy is sent, but one in flight goes on and its lease goes to
-// the pool. Beyond maxAbandonedGrants it is cancelled, and a lease that it may have created expires.
+// the pool. Beyond maxGrantsWithoutCaller it is cancelled, and a lease that it may have created expires.
 func (p *leasePool) grant(ctx context.Context, ttl time.Duration) (*lease, error) {
 	d, l := p.driver, &lease{seconds: seconds(ttl)}
 	detached := context.Background()
 	if isRenewal(ctx) {
 		detached = asRenewal(detached)
 	}
-	o := sendOptions{writes: true, persists: true, abandoned: ctx.Done()}
+	o := sendOptions{writes: true, persists: true, callerLeft: ctx.Done()}
 	done := make(chan error)
 	started := d.life.Go(func() {
 		background, cancel := d.withTimeout(detached, ttl)
 		defer cancel()
 		stop := context.AfterFunc(ctx, func() {
-			if p.abandoned.Add(1) > maxAbandonedGrants {
+			if p.withoutCaller.Add(1) > maxGrantsWithoutCaller {
 				cancel()
 			}
 		})
 		defer func() {
 			if !stop() {
-				p.abandoned.Add(-1)
+				p.withoutCaller.Add(-1)
 			}
 		}()
 		l.refreshed.Store(int64(driver.Now()))

@@ -96,7 +96,7 @@ func TestLibraryRetriesUntilItsTimeoutAndHidesTheCause(t *testing.T) {
 		t.Fatal("a read without a server has succeeded")
 	}
 	if strings.Contains(err.Error(), "refused") {
-		t.Errorf("the error names the cause (%v): see probe", err)
+		t.Errorf("the error names the cause (%v): see checkEndpoints", err)
 	}
 }
 

@@ -91,13 +91,13 @@ func openError(ctx context.Context, err error) error {
 	return translate(ctx, err)
 }
 
-// connect returns a client that has logged in. The probe comes first, so that no unknown server gets the password.
+// connect returns a client that has logged in. It checks the endpoints first, so that no unknown server gets the password.
 func connect(ctx context.Context, cfg clientv3.Config, names *resolver, auth *authenticator) (*clientv3.Client, error) {
 	client, err := names.newClient(cfg)
 	if err != nil {
 		return nil, err
 	}
-	if err := probe(ctx, client); err != nil {
+	if err := checkEndpoints(ctx, client); err != nil {
 		client.Close()
 		return nil, err
 	}
@@ -109,8 +109,8 @@ func connect(ctx context.Context, cfg clientv3.Config, names *resolver, auth *au
 	return client, nil
 }
 
-// probe checks that the endpoints are etcd servers. The client itself would retry until ctx ends, and not say why.
-func probe(ctx context.Context, client *clientv3.Client) error {
+// checkEndpoints fails unless they are etcd servers. The client itself would retry until ctx ends, and not say why.
+func checkEndpoints(ctx context.Context, client *clientv3.Client) error {
 	for end := time.Now().Add(time.Second); ; {
 		_, err := pb.NewKVClient(client.ActiveConnection()).Range(ctx,
 			&pb.RangeRequest{Key: []byte("/"), Serializable: true})

@@ -32,9 +32,9 @@ type response interface{ GetHeader() *pb.ResponseHeader }
 
 // sendOptions say how send treats a request.
 type sendOptions struct {
-	writes    bool            // it needs a commit
-	persists  bool            // it is retried during an election even if there is only one endpoint
-	abandoned <-chan struct{} // closed when its caller has left; may be nil
+	writes     bool            // it needs a commit
+	persists   bool            // it is retried during an election even if there is only one endpoint
+	callerLeft <-chan struct{} // closed when its caller has left; may be nil
 }
 
 // send sends an idempotent request. If the cluster has several members and one is slow, unreachable or without a
@@ -62,7 +62,7 @@ func send[T response](ctx context.Context, d *Driver, o sendOptions, request fun
 // hedging returns how the copies of a request are sent.
 func (d *Driver) hedging(ctx context.Context, o sendOptions, members int) hedging {
 	h := hedging{members: members, maxPending: maxHedged, delay: hedgeDelay, retryFor: electionTime(members),
-		abandoned: o.abandoned, translate: d.translate}
+		callerLeft: o.callerLeft, translate: d.translate}
 	if members == 1 {
 		h.maxPending = 1
 	}
@@ -76,7 +76,7 @@ func (d *Driver) hedging(ctx context.Context, o sendOptions, members int) hedgin
 	return h
 }
 
-// renewalKey marks the context of a renewal.
+// renewalKey identifies the context of a renewal.
 type renewalKey struct{}
 
 func asRenewal(ctx context.Context) context.Context {

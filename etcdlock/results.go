@@ -173,8 +173,8 @@ func (d *Driver) PutResult(ctx context.Context, name string, value []byte, keep 
 	}
 }
 
-// swapResult stores a result under l if the name still has the result of q, or still has no key. It marks l as tainted
-// if the outcome is unknown.
+// swapResult stores a result under l if the name still has the result of q, or still has no key. If the outcome is
+// unknown, l becomes tainted.
 func (d *Driver) swapResult(ctx context.Context, base string, q *queue, value []byte, l *lease) (stored bool, err error) {
 	key := formKey(base, l.id, formResult, driverkit.NewResultID())
 	when := &pb.Compare{Target: pb.Compare_CREATE, Result: pb.Compare_LESS, Key: []byte(rangeStart(base)),

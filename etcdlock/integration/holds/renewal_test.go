@@ -104,7 +104,7 @@ func TestRenewalRaces(t *testing.T) {
 		})
 	}
 
-	t.Run("late move", func(t *testing.T) {
+	t.Run("delayed move", func(t *testing.T) {
 		var delayed atomic.Pointer[pb.TxnRequest]
 		d := intercepted(t, c, func(txn *pb.TxnRequest, send func() error) error {
 			if isMove(txn) && delayed.CompareAndSwap(nil, txn) {
@@ -112,7 +112,7 @@ func TestRenewalRaces(t *testing.T) {
 			}
 			return send()
 		})
-		holds := acquireMany(t, d, "late")
+		holds := acquireMany(t, d, "delayed")
 		d.Renew(t.Context(), holds)
 		// A single hold would not be moved, were it not for the request that is still in flight.
 		if err := d.Renew(t.Context(), holds[:1])[0]; err != nil {
@@ -123,10 +123,10 @@ func TestRenewalRaces(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := leaseOf(t, raw, holds[0].Name); got != renewed {
-			t.Errorf("VIOLATION: a late request moved the key from the renewed lease %x to the older %x", renewed, got)
+			t.Errorf("VIOLATION: a delayed request moved the key from the renewed lease %x to the older %x", renewed, got)
 		}
 		if err := errors.Join(d.Renew(t.Context(), holds)...); err != nil {
-			t.Errorf("Renew after the late request: %v", err)
+			t.Errorf("Renew after the delayed request: %v", err)
 		}
 	})
 }

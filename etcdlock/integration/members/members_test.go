@@ -156,23 +156,23 @@ func TestTryLockPassesOneFailedMember(t *testing.T) {
 }
 
 // The first copy of a request is held back while the second succeeds. It reaches the server after the hold has ended.
-func TestLateCopyAffectsNoLaterHold(t *testing.T) {
+func TestDelayedCopyAffectsNoLaterHold(t *testing.T) {
 	t.Parallel()
 	c := etcdtest.Start(t, etcdtest.Options{})
 	raw := c.Client()
 	kv := pb.NewKVClient(raw.ActiveConnection())
 	holdingBack := func(t *testing.T, matches func(request any) bool) (*pawl.Client, <-chan any) {
 		var taken atomic.Bool
-		late := make(chan any, 1)
+		delayed := make(chan any, 1)
 		twice := []*etcdtest.Member{c.Members[0], c.Members[0]}
 		return newLocks(t, interceptedClient(t, twice, func(ctx context.Context, request any, send func() error) error {
 			if !matches(request) || taken.Swap(true) {
 				return send()
 			}
-			late <- request
+			delayed <- request
 			<-ctx.Done()
 			return status.FromContextError(ctx.Err()).Err()
-		})), late
+		})), delayed
 	}
 	cycle := func(t *testing.T, m *pawl.Mutex) {
 		t.Helper()
@@ -182,9 +182,9 @@ func TestLateCopyAffectsNoLaterHold(t *testing.T) {
 	}
 
 	t.Run("acquisition", func(t *testing.T) {
-		locks, late := holdingBack(t, func(request any) bool { _, ok := request.(*pb.TxnRequest); return ok })
+		locks, delayed := holdingBack(t, func(request any) bool { _, ok := request.(*pb.TxnRequest); return ok })
 		cycle(t, newMutex(locks))
-		txn := (<-late).(*pb.TxnRequest)
+		txn := (<-delayed).(*pb.TxnRequest)
 		id := clientv3.LeaseID(txn.Success[0].GetRequestPut().Lease)
 		for end := time.Now().Add(pawl.DefaultTTL / 2); time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
 			if r, err := raw.TimeToLive(t.Context(), id); err == nil && r.TTL < 0 { // It is revoked in the background.
@@ -192,12 +192,12 @@ func TestLateCopyAffectsNoLaterHold(t *testing.T) {
 			}
 		}
 		if _, err := kv.Txn(t.Context(), txn); !errors.Is(rpctypes.Error(err), rpctypes.ErrLeaseNotFound) {
-			t.Errorf("VIOLATION: the late copy can still create its key: %v", err)
+			t.Errorf("VIOLATION: the delayed copy can still create its key: %v", err)
 		}
 	})
 
 	t.Run("release", func(t *testing.T) {
-		locks, late := holdingBack(t, func(request any) bool { _, ok := request.(*pb.DeleteRangeRequest); return ok })
+		locks, delayed := holdingBack(t, func(request any) bool { _, ok := request.(*pb.DeleteRangeRequest); return ok })
 		m := newMutex(locks)
 		cycle(t, m)
 		next, err := m.Lock(t.Context())
@@ -205,12 +205,12 @@ func TestLateCopyAffectsNoLaterHold(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer next.Unlock()
-		r, err := kv.DeleteRange(t.Context(), (<-late).(*pb.DeleteRangeRequest))
+		r, err := kv.DeleteRange(t.Context(), (<-delayed).(*pb.DeleteRangeRequest))
 		if err != nil {
 			t.Fatal(err)
 		}
 		if r.Deleted > 0 {
-			t.Error("VIOLATION: the late copy has deleted the key of the next hold")
+			t.Error("VIOLATION: the delayed copy has deleted the key of the next hold")
 		}
 	})
 }

@@ -30,9 +30,9 @@ func enter(t *testing.T, d *Driver, name, id string, wait bool) *contender {
 	return p.(*contender)
 }
 
-// TestLateRequestAcquiresNothing lets a copy of an acquisition arrive after it was abandoned: before and after the next hold, which
-// gets an idle lease if there is one.
-func TestLateRequestAcquiresNothing(t *testing.T) {
+// TestDelayedRequestAcquiresNothing lets a copy of an acquisition arrive after its caller has left: before and after
+// the next hold, which gets an idle lease if there is one.
+func TestDelayedRequestAcquiresNothing(t *testing.T) {
 	d := startDriver(t)
 	for _, arrived := range []bool{false, true} {
 		p := enter(t, d, "late", "a:1", false)
@@ -41,18 +41,18 @@ func TestLateRequestAcquiresNothing(t *testing.T) {
 			t.Fatal(err)
 		}
 		p.lease, p.key = l, keyOf(p.base, l.id, p.req.Hold, false)
-		late := func() bool { // the request, as it would arrive late
+		applies := func() bool { // the request, as it would arrive after a delay
 			r, _, err := d.txn(t.Context(), d.skips.get(p.base).vacant(p.base), []op{putOp(plainKey(p.base, l.id), p.value, l)}, nil)
 			return err == nil && r.Succeeded
 		}
 		l.tainted.Store(true) // it was sent, and no response came
-		if arrived && !late() {
+		if arrived && !applies() {
 			t.Fatal("the request should have acquired the free lock")
 		}
 		if err := p.Leave(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		if late() {
+		if applies() {
 			t.Fatal("VIOLATION: a copy that arrived after Leave acquired the lock")
 		}
 		q := enter(t, d, "late", "a:2", false)
@@ -62,14 +62,14 @@ func TestLateRequestAcquiresNothing(t *testing.T) {
 		if err := d.Release(t.Context(), q.req.Hold, driver.End{}); err != nil {
 			t.Fatal(err)
 		}
-		if late() {
+		if applies() {
 			t.Fatal("VIOLATION: a copy that arrived after the next hold acquired the lock")
 		}
 	}
 }
 
 // A grant one copy of whose request is still in flight ends for good with Release and Leave.
-func TestLateCopyEndsWithItsHold(t *testing.T) {
+func TestDelayedCopyEndsWithItsHold(t *testing.T) {
 	d := startDriver(t)
 	p := enter(t, d, "copy", "a:1", false)
 	if _, err := p.Try(t.Context(), 1); err != nil {
@@ -105,7 +105,7 @@ func TestForeignKeyUnderOwnLeaseIsNoHold(t *testing.T) {
 
 // A release that had no response is settled by repeating it, and a copy of it that arrives later does
 // nothing to the next hold, which has another key.
-func TestLateReleaseSparesTheNextHold(t *testing.T) {
+func TestDelayedReleaseSparesTheNextHold(t *testing.T) {
 	d := startDriver(t)
 	p := enter(t, d, "released", "a:1", false)
 	first, err := p.Try(t.Context(), 1)
@@ -125,7 +125,7 @@ func TestLateReleaseSparesTheNextHold(t *testing.T) {
 	if err != nil || g.Token <= first.Token {
 		t.Fatalf("VIOLATION: after the release is settled: token %d after %d, %v", g.Token, first.Token, err)
 	}
-	if _, err := d.client.Delete(t.Context(), key); err != nil { // the late copy
+	if _, err := d.client.Delete(t.Context(), key); err != nil { // the delayed copy
 		t.Fatal(err)
 	}
 	if err := d.Renew(t.Context(), []driver.Hold{q.req.Hold})[0]; err != nil {
