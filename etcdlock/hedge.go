@@ -1,7 +1,8 @@
 package etcdlock
 
 // This file sends the copies of one request. gRPC sends each to the next member in turn. Concurrent requests share that
-// turn, so a copy may reach the same member as the one before it.
+// turn, so a copy may reach the same member as the one before it. A copy follows a refusal, or it is a hedge: it is sent
+// while an earlier copy still has no response. budget.go limits both.
 
 import (
 	"context"
@@ -14,8 +15,9 @@ const (
 	maxHedged  = 10                     // copies of one request that are in flight at once
 	budgetPoll = hedgeDelay / 2         // how often a copy that is due checks the budget
 
-	// paidHeadStart is by how many copies later the gaps begin to grow, if credits pay for the copies.
-	paidHeadStart = 2
+	// creditHeadStart is by how many copies later the intervals begin to grow, if credits pay for the hedges. They are
+	// then 250 ms, 250 ms, 250 ms, 375 ms and so on.
+	creditHeadStart = 2
 )
 
 // hedging says how sendHedged sends the copies of a request.
@@ -32,8 +34,8 @@ type hedging struct {
 // electionTime returns for how long a request waits for the cluster to elect a leader.
 func electionTime(members int) time.Duration { return time.Duration(max(members, 3)) * time.Second }
 
-// gap returns the time from the nth copy to the next one. It grows by half: 250 ms, 375 ms, 562 ms and so on.
-func (h *hedging) gap(nth int) time.Duration {
+// interval returns the time from the nth copy to a hedge. It grows by half: 250 ms, 375 ms, 562 ms and so on.
+func (h *hedging) interval(nth int) time.Duration {
 	const maxSteps = 10
 	steps := min(max(nth-1, 0), maxSteps)
 	return time.Duration(float64(h.delay) * math.Pow(1.5, float64(steps)))
@@ -57,7 +59,7 @@ func (c *copies) isOver(now time.Time) bool {
 	case !c.refused, c.callerHasLeft():
 		return true
 	}
-	return !c.nextIsFree() && now.Sub(c.firstRefused)+c.pause(now) > c.retryFor
+	return !c.nextIsFree() && now.Sub(c.firstRefused)+c.untilNextCheck(now) > c.retryFor
 }
 
 // nextIsFree reports whether the next copy needs no budget and no pause. That is the first one, and one for each
@@ -73,37 +75,53 @@ func (c *copies) callerHasLeft() bool {
 	}
 }
 
-// allowsCopy reports whether a further copy is to be sent now. If so, it has charged the budget.
-func (c *copies) allowsCopy(now time.Time) bool {
-	waited := now.Sub(c.lastSent)
+// claimCopy reports whether a further copy is to be sent now. If so, it has charged the budget. The first row that
+// applies decides:
+//
+//	the request                                 gets a copy             which costs
+//	has maxPending in flight, or has no caller  no
+//	is refused, and has not tried all members   at once                 nothing
+//	has no budget                               after its interval      nothing
+//	is refused by all members                   at once                 a credit, or else the probe
+//	has no response                             as claimHedge decides   a credit, or else the probe
+func (c *copies) claimCopy(now time.Time) bool {
 	switch {
 	case c.pending >= c.maxPending, c.callerHasLeft():
 		return false
 	case c.nextIsFree():
 		return true
 	case c.budget == nil:
-		return waited >= c.firstDue()
-	case c.pending == 0: // all have refused, but a leader may be elected soon
+		return now.Sub(c.lastSent) >= c.interval(c.sent)
+	case c.pending == 0: // A leader may be elected soon.
 		return c.budget.spendCredit() || c.budget.spendProbe(now)
-	case waited < max(c.firstDue(), c.budget.delay(now)):
+	}
+	return c.claimHedge(now)
+}
+
+// claimHedge is claimCopy for a request that has a budget and waits for a response. A credit pays for a hedge after the
+// shortest interval, and the probe only after the whole one. Both wait for longer while the cluster is slow.
+func (c *copies) claimHedge(now time.Time) bool {
+	waited := now.Sub(c.lastSent)
+	if waited < c.shortestInterval() || waited < c.budget.delay(now) {
 		return false
-	case c.budget.spendCredit():
+	}
+	if c.budget.spendCredit() {
 		return true
 	}
-	return waited >= c.gap(c.sent) && c.budget.spendProbe(now)
+	return waited >= c.interval(c.sent) && c.budget.spendProbe(now)
 }
 
-// firstDue returns the shortest time from the last copy to a hedge.
-func (c *copies) firstDue() time.Duration {
+// shortestInterval returns the interval after the last copy, with the head start that a credit would give it.
+func (c *copies) shortestInterval() time.Duration {
 	if c.budget == nil {
-		return c.gap(c.sent)
+		return c.interval(c.sent)
 	}
-	return c.gap(c.sent - paidHeadStart)
+	return c.interval(c.sent - creditHeadStart)
 }
 
-// pause returns how long to wait before allowsCopy may change its decision.
-func (c *copies) pause(now time.Time) time.Duration {
-	untilDue := c.firstDue() - now.Sub(c.lastSent)
+// untilNextCheck returns how long to wait before claimCopy may change its decision.
+func (c *copies) untilNextCheck(now time.Time) time.Duration {
+	untilDue := c.shortestInterval() - now.Sub(c.lastSent)
 	waitsForBudget := c.pending == 0 && c.budget != nil
 	if untilDue <= 0 || waitsForBudget {
 		return budgetPoll
@@ -128,6 +146,15 @@ func (c *copies) onFailed(now time.Time, err error) {
 		c.firstRefused = now
 	}
 	c.refusals++
+}
+
+// mostUncertain returns the error of a request after a further copy has failed. earlier is nil for the first. An error
+// that leaves the outcome open stays, since the refusal of another copy does not show that this one was not applied.
+func mostUncertain(earlier, latest error) error {
+	if earlier == nil || notApplied(earlier) {
+		return latest
+	}
+	return earlier
 }
 
 // sendHedged sends copies of a request until one succeeds. Its results are those of send.
@@ -169,13 +196,11 @@ func sendHedged[T any](ctx context.Context, h hedging, request func(context.Cont
 			}
 			c.onFailed(time.Now(), r.err)
 			failed := h.translate(ctx, r.err)
-			if err == nil || notApplied(err) {
-				err = failed
-			}
+			err = mostUncertain(err, failed)
 			inFlight = inFlight || mayBeInFlight(failed)
 		case <-ctx.Done():
-			if err == nil || (notApplied(err) && c.pending > 0) {
-				err = h.translate(ctx, ctx.Err())
+			if err == nil || c.pending > 0 { // Otherwise all copies have failed, and their error says more.
+				err = mostUncertain(err, h.translate(ctx, ctx.Err()))
 			}
 			return resp, inFlight || c.pending > 0, err
 		}
@@ -183,9 +208,9 @@ func sendHedged[T any](ctx context.Context, h hedging, request func(context.Cont
 		if c.isOver(now) {
 			return resp, inFlight, err
 		}
-		if ctx.Err() == nil && c.allowsCopy(now) {
+		if ctx.Err() == nil && c.claimCopy(now) {
 			sendCopy(now)
 		}
-		timer.Reset(c.pause(now))
+		timer.Reset(c.untilNextCheck(now))
 	}
 }
