@@ -16,9 +16,10 @@ import (
 // semaphore is a snapshot of a semaphore, in the layout of Curator's InterProcessSemaphoreV2: the first contender in
 // locksDir may add one node per permit to leasesDir, up to the limit.
 //
-// For pawl's clients the limit is the data of leasesDir, which Curator leaves empty. A contender that acquires permits
-// while no client of pawl has any writes it in the same transaction; all others check in theirs that it is unchanged.
-// The limit of a semaphore that nobody uses binds nobody, and is deleted with the directory.
+// For pawl's clients the limit is the data of leasesDir, which Curator leaves empty. The first client of pawl that
+// acquires permits writes the limit, in the same transaction. While a client of pawl has permits, each further one checks
+// in its transaction that the limit is unchanged. The limit of a semaphore that nobody uses binds nobody, and is deleted
+// with the directory.
 type semaphore struct {
 	leases  listing
 	parent  listing // the name's directory, where other kinds have their nodes
@@ -86,36 +87,56 @@ func (d *Driver) Resize(ctx context.Context, name string, limit int) error {
 	if err := d.session.Sync(ctx, dir); err != nil {
 		return err
 	}
-	leases := dir + "/" + leasesDir
-	var unused *semaphore // the last snapshot that showed no client of pawl
+	// A contender that moves from the queue to the leases between the two listings is in neither, but it writes the limit.
+	// So the name counts as unused only if a second pass finds no client of pawl either, and the same version of the limit.
+	var lastUnused *semaphore
 	for {
-		s, err := d.readSemaphore(ctx, dir, d.session.Read)
-		if err != nil {
-			return err
-		}
-		queue, err := d.list(ctx, dir+"/"+locksDir)
+		s, used, err := d.readUse(ctx, dir)
 		switch {
 		case err != nil:
 			return err
-		case s.otherKind() != 0:
-			return &driver.MismatchError{Have: s.otherKind(), Want: driver.Permits}
-		case !s.leases.hasPawlNodes() && !queue.hasPawlNodes():
-			// A contender may have moved from the queue to the leases between the two listings. It has then written the limit.
-			if unused != nil && unused.version == s.version {
-				return driver.ErrNotHeld
+		case used:
+			written, err := d.writeLimit(ctx, dir, s, limit)
+			if written || err != nil {
+				return err
 			}
-			unused = s
-		case s.version < 0:
-			err = d.session.MkdirAll(ctx, leases)
+		case lastUnused != nil && lastUnused.version == s.version: // the second pass
+			return driver.ErrNotHeld
 		default:
-			data := []byte(strconv.Itoa(limit))
-			_, err = d.session.Set(ctx, leases, data, s.version)
-			if err == nil {
-				return nil
-			}
-		}
-		if err != nil && !driverkit.IsAny(err, zk.ErrBadVersion, zk.ErrNoNode) {
-			return session.Describe("change the limit in", leases, err)
+			lastUnused = s
 		}
 	}
+}
+
+// readUse reads a semaphore and then its queue, and reports whether a client of pawl is in either. It fails if the name
+// is in use as another kind.
+func (d *Driver) readUse(ctx context.Context, dir string) (s *semaphore, used bool, err error) {
+	s, err = d.readSemaphore(ctx, dir, d.session.Read)
+	if err != nil {
+		return nil, false, err
+	}
+	queue, err := d.list(ctx, dir+"/"+locksDir)
+	if err != nil {
+		return nil, false, err
+	}
+	if kind := s.otherKind(); kind != 0 {
+		return nil, false, &driver.MismatchError{Have: kind, Want: driver.Permits}
+	}
+	return s, s.leases.hasPawlNodes() || queue.hasPawlNodes(), nil
+}
+
+// writeLimit replaces the limit that s shows. If it has not written it and returns no error, the caller must read again:
+// the limit has changed meanwhile, or leasesDir was missing.
+func (d *Driver) writeLimit(ctx context.Context, dir string, s *semaphore, limit int) (written bool, err error) {
+	leases := dir + "/" + leasesDir
+	if s.version < 0 {
+		err = d.session.MkdirAll(ctx, leases)
+	} else {
+		_, err = d.session.Set(ctx, leases, []byte(strconv.Itoa(limit)), s.version)
+		written = err == nil
+	}
+	if err != nil && !driverkit.IsAny(err, zk.ErrBadVersion, zk.ErrNoNode) {
+		return false, session.Describe("change the limit in", leases, err)
+	}
+	return written, nil
 }
