@@ -124,8 +124,8 @@ func (c *contender) withOutcome(err error) error {
 	return outcome.Unknown(err)
 }
 
-// waitForBackpressure delays a contender without nodes while a renewal is late, and while many abandoned contenders may
-// still have a node: callers who cancel faster than the ensemble responds would fill the queue.
+// waitForBackpressure delays a contender without nodes while a renewal is slow, and while many contenders that are
+// leaving may still have a node: callers who cancel faster than the ensemble responds would fill the queue.
 func (c *contender) waitForBackpressure(ctx context.Context) error {
 	for c.hasNoNodes() && (c.driver.leaving.Load() >= maxInFlight || c.driver.renewals.acquisitionsWait()) {
 		if !task.Sleep(ctx, task.Jitter(10*time.Millisecond)) {
@@ -168,7 +168,7 @@ func (c *contender) hasNoNodes() bool {
 	return c.node == "" && c.creating == nil && (c.permits == nil || c.permits.hasNoLeases())
 }
 
-// attempt is one round of Try for every kind but Permits.
+// attempt is one pass of Try for every kind but Permits.
 func (c *contender) attempt(ctx context.Context, span int) (driver.Grant, error) {
 	begun := driver.Now()
 	if !c.req.Wait && c.hasNoNodes() {

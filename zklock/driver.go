@@ -80,7 +80,7 @@ type Driver struct {
 	budget   budget
 	sweeper  sweeper
 	renewals renewalPriority
-	leaving  atomic.Int32 // contenders that were abandoned and may still have a node
+	leaving  atomic.Int32 // contenders whose callers have left, and that may still have a node
 
 	recentBuckets driverkit.Seen // of the expiry index, which probably exist
 	warned        driverkit.Seen

@@ -113,7 +113,7 @@ func (t *holdTable) isLive(h *hold) bool {
 	return t.byID[h.ID] == h && !h.releasing
 }
 
-// beginRelease marks a hold so that it cannot be renewed. It returns nil if there is no such hold.
+// beginRelease keeps a hold from being renewed. It returns nil if there is no such hold.
 func (t *holdTable) beginRelease(h driver.Hold) *hold {
 	t.mu.Lock()
 	defer t.mu.Unlock()

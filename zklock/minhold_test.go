@@ -38,7 +38,7 @@ func TestMinimumHold(t *testing.T) {
 	next.Unlock()
 }
 
-// TestMinimumHoldShowsNobody whom the old hold's ID could end, and yields to an operator.
+// TestMinimumHoldShowsNobody whom the old hold's ID could end, and an operator can end it.
 func TestMinimumHoldShowsNobody(t *testing.T) {
 	t.Parallel()
 	d := open(t, url(server.Addr), nil)

@@ -35,7 +35,7 @@ type permits struct {
 
 func (p *permits) hasNoLeases() bool { return p.creating == nil && p.leases == nil }
 
-// attempt is one round of contender.Try.
+// attempt is one pass of contender.Try.
 func (p *permits) attempt(ctx context.Context, span int) (driver.Grant, error) {
 	begun := driver.Now()
 	if err := p.resolveCreate(ctx); err != nil {

@@ -37,7 +37,7 @@ func (f *future[T]) wait(ctx context.Context) (T, error) {
 }
 
 // start runs a call of the library on a goroutine of its own. The library returns at the latest when the connection is
-// re-established, abandoned or closed.
+// re-established, dropped or closed.
 func start[T any](request func() (T, error)) *future[T] {
 	f := newFuture[T]()
 	go func() { f.resolve(request()) }()

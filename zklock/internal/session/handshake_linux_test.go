@@ -57,7 +57,7 @@ func TestOnlyAPausedServerIsLeftEarly(t *testing.T) {
 	if err := readHandshake(t, slowServer(t, "Mode: follower"), 1); err != nil {
 		t.Errorf("a slow server: %v", err)
 	}
-	if err := readHandshake(t, slowServer(t, ""), 2*quickRounds+1); err != nil {
-		t.Errorf("a slow server without a status, after many rounds: %v", err)
+	if err := readHandshake(t, slowServer(t, ""), 2*quickCycles+1); err != nil {
+		t.Errorf("a slow server without a status, after many cycles: %v", err)
 	}
 }

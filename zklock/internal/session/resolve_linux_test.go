@@ -27,16 +27,16 @@ func listenOn(t *testing.T, ips ...string) string {
 }
 
 // dialNext connects as the library does. It returns the IP address, and whether the library would first have waited.
-func dialNext(t *testing.T, tr *transport, timeout time.Duration) (ip string, newRound bool) {
+func dialNext(t *testing.T, tr *transport, timeout time.Duration) (ip string, newCycle bool) {
 	t.Helper()
-	server, newRound := tr.Next()
+	server, newCycle := tr.Next()
 	conn, err := tr.dial("tcp", server, timeout)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer conn.Close()
 	ip, _, _ = net.SplitHostPort(conn.RemoteAddr().String())
-	return ip, newRound
+	return ip, newCycle
 }
 
 // A member without a quorum accepts connections, so it must not get all of them.
@@ -48,9 +48,9 @@ func TestEveryAddressOfANameIsTried(t *testing.T) {
 	}
 	reached := map[string]bool{}
 	for range 3 {
-		ip, newRound := dialNext(t, tr, time.Minute)
-		if reached[ip] || newRound {
-			t.Fatalf("after %v: got %s, new round: %v; want another address at once", reached, ip, newRound)
+		ip, newCycle := dialNext(t, tr, time.Minute)
+		if reached[ip] || newCycle {
+			t.Fatalf("after %v: got %s, new cycle: %v; want another address at once", reached, ip, newCycle)
 		}
 		reached[ip] = true
 	}
@@ -104,7 +104,7 @@ func TestSlowLookupDoesNotDelayOtherServers(t *testing.T) {
 			return nil, ctx.Err()
 		}
 	}
-	for range 3 { // in later rounds too
+	for range 3 { // in later cycles too
 		tr.Next()
 		tr.Next()
 		_, err := tr.dial("tcp", slow, 10*time.Millisecond)

@@ -26,7 +26,7 @@ import (
 )
 
 // transport makes the connections of the client library for a session from Connect. It adds what the library
-// lacks: it resolves host names at each dial, abandons a silent server in time to try another, learns the
+// lacks: it resolves host names at each dial, leaves a silent server in time to try another, learns the
 // negotiated session timeout, and recovers when the ensemble was restored with less data.
 type transport struct {
 	tls              func() *tls.Config
@@ -68,35 +68,35 @@ func (t *transport) Init([]string) error { return nil }
 
 func (t *transport) Len() int { return len(t.servers) }
 
-func (t *transport) Next() (server string, newRound bool) {
+func (t *transport) Next() (server string, newCycle bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	server = t.servers[t.next]
 	t.next = (t.next + 1) % len(t.servers)
 	t.attempts++
-	// The library waits for a second before a new round.
-	round := t.roundLength()
-	return server, t.attempts > round && (t.attempts-1)%round == 0
+	// The library waits for a second before a new cycle.
+	cycle := t.cycleLength()
+	return server, t.attempts > cycle && (t.attempts-1)%cycle == 0
 }
 
-// roundLength returns how many addresses the servers are known to have.
-func (t *transport) roundLength() (n int) {
+// cycleLength returns how many addresses the servers are known to have. A cycle tries each of them once.
+func (t *transport) cycleLength() (n int) {
 	for _, addr := range t.servers {
 		n += max(len(t.hosts[addr].ips), 1)
 	}
 	return n
 }
 
-// quickRounds is the number of failed rounds after which every server gets the whole timeout for its handshake: all may be
+// quickCycles is the number of failed cycles after which every server gets the whole timeout for its handshake: all may be
 // too slow to return their status.
-const quickRounds = 10
+const quickCycles = 10
 
 // mayLeaveEarly reports whether a server that seems paused should be left for another.
 func (t *transport) mayLeaveEarly() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	round := t.roundLength()
-	return round > 1 && t.attempts <= quickRounds*round
+	cycle := t.cycleLength()
+	return cycle > 1 && t.attempts <= quickCycles*cycle
 }
 
 func (t *transport) Connected() {

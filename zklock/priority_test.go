@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func TestAcquisitionsWaitOnlyForALateRenewal(t *testing.T) {
+func TestAcquisitionsWaitOnlyForASlowRenewal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var p renewalPriority
 		renew := func() (done func()) {

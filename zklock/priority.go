@@ -15,7 +15,7 @@ type renewalPriority struct {
 	retryBy atomic.Int64 // a driver.Instant by which the client repeats a renewal that has timed out
 }
 
-// acquisitionsWait reports whether a renewal is late.
+// acquisitionsWait reports whether a renewal is slow, or has timed out and is about to be repeated.
 func (p *renewalPriority) acquisitionsWait() bool {
 	if p.slow.Load() > 0 {
 		return true
