@@ -71,9 +71,13 @@ func (ls Leases) firstTiedWith(l *Lease) *Lease {
 	return nil
 }
 
-// markTies records which locks are tied. It turns hand-off off for them, and with it Linger and the sharing of a read
-// hold, because the ID of an old hold may also be in a copy of its database.
-func (s *lockSet) markTies() {
+// withoutHandOff gives each lease a hold of its own. A Span of 1 turns hand-off off, and with it Linger. The shortest
+// Slice ends the sharing of a read hold after a millisecond.
+var withoutHandOff = Options{Span: 1, Slice: time.Millisecond}
+
+// findTies records which locks are tied. Each of them gets a new hold, because the ID of an old one may also be in a copy
+// of its database.
+func (s *lockSet) findTies() {
 	for i, t := range s.locks {
 		for j := i - 1; j >= 0 && t.tiedWith(s.locks[j]); j-- { // they are adjacent in the lock order
 			if s.ties == nil {
@@ -85,7 +89,7 @@ func (s *lockSet) markTies() {
 	}
 	for i := range s.ties {
 		t := s.locks[i]
-		t.client = t.client.With(Options{Span: 1, Slice: time.Millisecond})
+		t.client = t.client.With(withoutHandOff)
 	}
 }
 
@@ -94,33 +98,56 @@ func (s *lockSet) holdsTie(i int, got Leases) bool {
 	return slices.ContainsFunc(s.ties[i], func(j int) bool { return got[j] != nil })
 }
 
-// acquireTied puts a lease on lock i into got, or merges it with a tied lock that has one there.
+// acquireTied puts a lease on lock i into got, or merges it with a tied lock that has one there. It reads the lock, and
+// tries it without waiting. Only then may it wait, unless the holder could be this call.
 func (s *lockSet) acquireTied(ctx context.Context, i int, got Leases, mode acquireMode) error {
 	t := s.locks[i]
 	before, err := t.observe(ctx, mode)
 	if err != nil {
 		return err
 	}
-	if merged, err := s.mergeIfShown(i, got, before); merged {
+	merged, err := s.mergeIfShown(i, got, before)
+	if merged {
 		return err
 	}
-	got[i], err = s.sequence.tryLock(ctx, t)
-	if refusal, ok := errors.AsType[*HeldError](err); ok {
-		after, err := t.observeRefusal(ctx, mode, refusal)
-		if err != nil {
+
+	var tryErr error
+	got[i], tryErr = s.sequence.tryLock(ctx, t)
+	if refusal, refused := errors.AsType[*HeldError](tryErr); refused {
+		merged, err = s.resolveRefusal(ctx, i, got, mode, before, refusal)
+		if merged || err != nil {
 			return err
 		}
-		if merged, err := s.mergeIfShown(i, got, after); merged {
-			return err
-		}
-		if !before.inUse && !after.inUse {
-			return t.noProofError(after.obstacle)
-		}
 	}
-	if mode == modeWait && driverkit.IsAny(err, ErrHeld, ErrUnavailable) {
-		got[i], err = s.lockFurther(ctx, t)
+	if mode == modeTry || !driverkit.IsAny(tryErr, ErrHeld, ErrUnavailable) {
+		return tryErr
 	}
+
+	got[i], err = s.lockFurther(ctx, t)
 	return err
+}
+
+// resolveRefusal finds out who holds lock i, which was refused after the observation before.
+//
+//	its client shows                               the result is
+//	a hold of this call                            that of mergeIfShown
+//	another holder or a waiter, now or before      false and nil: the lock is busy
+//	nobody or a holder without an ID, both times   an *undecidedError
+func (s *lockSet) resolveRefusal(ctx context.Context, i int, got Leases, mode acquireMode, before observation,
+	refusal *HeldError) (merged bool, err error) {
+	t := s.locks[i]
+	after, err := t.observeRefusal(ctx, mode, refusal)
+	if err != nil {
+		return false, err
+	}
+	merged, err = s.mergeIfShown(i, got, after)
+	switch {
+	case merged:
+		return true, err
+	case before.inUse, after.inUse:
+		return false, nil
+	}
+	return false, t.noProofError(after.obstacle)
 }
 
 // mergeIfShown merges lock i with the tied lock whose hold its client has shown, if there is one. The earlier of the two
