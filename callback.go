@@ -59,7 +59,7 @@ func (q *callbackQueue) run() {
 	finished = true
 }
 
-// next removes and returns the next callback. If there is none, it marks the goroutine as stopped and returns nil.
+// next removes and returns the next callback. If there is none, it records that the goroutine stops, and returns nil.
 func (q *callbackQueue) next() func() {
 	q.mu.Lock()
 	defer q.mu.Unlock()

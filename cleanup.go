@@ -272,8 +272,8 @@ func (c *core) finishCleanupLocked(cu *cleanup) {
 	c.unblockQueueLocked(h)
 }
 
-// abandonCleanupsLocked forgets the cleanups that are left when the client closes.
-func (c *core) abandonCleanupsLocked() {
+// dropCleanupsLocked forgets the cleanups that are left when the client closes.
+func (c *core) dropCleanupsLocked() {
 	for _, cu := range c.cleanups.byID {
 		if cu.started {
 			c.finishCleanupLocked(cu)

@@ -19,15 +19,15 @@ import (
 // has on another one. Hold IDs are unique, so both clients then use one backend. Only mergeIfShown drops a lock.
 //
 // That a client does not show the ID proves nothing, since it may read a lagging copy or lack a privilege. So All waits
-// for a tied lock only if it has seen another holder or a waiter. Otherwise the round is undecided.
+// for a tied lock only if it has seen another holder or a waiter. Otherwise the pass is undecided.
 
-// maxUndecidedRounds limits the undecided rounds in a row. Their backoffs add up to 0.62 s.
-const maxUndecidedRounds = 6
+// maxUndecidedPasses limits the undecided passes in a row. Their backoffs add up to 0.62 s.
+const maxUndecidedPasses = 6
 
-// errMerged ends a round whose leases do not fit the set any more.
+// errMerged ends a pass whose leases do not fit the set any more.
 var errMerged = errors.New("two locks are one")
 
-// undecidedError ends a round that cannot tell whether a tied lock is one that it holds.
+// undecidedError ends a pass that cannot tell whether a tied lock is one that it holds.
 type undecidedError struct{ error }
 
 func (e *undecidedError) Unwrap() error { return e.error }
@@ -151,7 +151,7 @@ func (s *lockSet) resolveRefusal(ctx context.Context, i int, got Leases, mode ac
 }
 
 // mergeIfShown merges lock i with the tied lock whose hold its client has shown, if there is one. The earlier of the two
-// remains. The error is errMerged if the round lacks the lease that the merged lock needs.
+// remains. The error is errMerged if the pass lacks the lease that the merged lock needs.
 func (s *lockSet) mergeIfShown(i int, got Leases, shown observation) (merged bool, err error) {
 	for _, j := range s.ties[i] {
 		if got[j] == nil || !slices.Contains(shown.holdIDs, got[j].ID()) {
@@ -239,22 +239,22 @@ func (t *target) noProofError(obstacle error) error {
 	return &undecidedError{join(err, obstacle)}
 }
 
-// retryUndecided counts the undecided rounds in a row, given the error of the last round. It reports whether that was
-// undecided and another round may follow, and then it has slept for a backoff.
+// retryUndecided counts the undecided passes in a row, given the error of the last pass. It reports whether that was
+// undecided and another pass may follow, and then it has slept for a backoff.
 func (s *lockSet) retryUndecided(ctx context.Context, err error) bool {
 	if _, undecided := errors.AsType[*undecidedError](err); !undecided {
 		s.undecided = 0
 		return false
 	}
 	s.undecided++
-	if s.undecided == maxUndecidedRounds {
+	if s.undecided == maxUndecidedPasses {
 		return false
 	}
 	task.Sleep(ctx, task.Jitter(task.Backoff(minBackoff, maxBackoff, s.undecided-1)))
 	return true
 }
 
-// firstAfterUndecided returns the lock to begin with after a round that was undecided at lock i. That is i, since All
+// firstAfterUndecided returns the lock to begin with after a pass that was undecided at lock i. That is i, since All
 // cannot block itself while it holds nothing, and the other client may show more. But a lease that ctx carries stays
 // held, and must be re-entered first.
 func (s *lockSet) firstAfterUndecided(ctx context.Context, i int) int {

@@ -28,7 +28,7 @@ type requestWindow struct {
 	closed   int32 // how far it is below maxInFlight
 	inFlight int32 // requests
 	trying   int32 // those of them that are for a TryLock
-	round    int32 // requests sent so far
+	requests int32 // sent so far
 	refused  bool  // the backend refused the last new request, so concurrent ones would be refused too
 }
 
@@ -41,7 +41,7 @@ func (w *requestWindow) hasRoomForTry() bool { return 2*w.trying < w.size() }
 
 // begin counts a request. try says that it is for a TryLock.
 func (w *requestWindow) begin(try bool) {
-	w.round++
+	w.requests++
 	w.inFlight++
 	if try {
 		w.trying++

@@ -173,9 +173,9 @@ func (l *Lock) OnLeave(w Wait, now driver.Instant) {
 	}
 }
 
-// OnLateGrant learns from w, whose caller has left just before its grant. If such grants cannot pass to other waiters,
+// OnGrantTooLate learns from w, whose caller has left just before its grant. If such grants cannot pass to other waiters,
 // as with MinHold, there is no lease to learn from either.
-func (l *Lock) OnLateGrant(w Wait, now driver.Instant) {
+func (l *Lock) OnGrantTooLate(w Wait, now driver.Instant) {
 	if !w.Fair {
 		l.onTooLate(w, 0, now)
 	}

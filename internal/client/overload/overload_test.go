@@ -15,7 +15,7 @@ func at(ms int) driver.Instant {
 // overloaded returns a lock that has reached a caller too late, who was cancelled after a second.
 func overloaded() *Lock {
 	l := new(Lock)
-	l.OnLateGrant(Wait{Since: at(0), Cancellable: true}, at(1000))
+	l.OnGrantTooLate(Wait{Since: at(0), Cancellable: true}, at(1000))
 	return l
 }
 
@@ -91,7 +91,7 @@ func TestOneCancellationAfterAUsedLeaseIsChance(t *testing.T) {
 	l, w := new(Lock), Wait{Since: at(0), Cancellable: true}
 	l.OnLeaseEnd(Lease{Wait: w, Acquired: at(100)}, at(200))
 	for i, want := range []bool{false, true} {
-		l.OnLateGrant(w, at(1000))
+		l.OnGrantTooLate(w, at(1000))
 		if got := l.Possible(); got != want {
 			t.Errorf("after %d cancellations, overloaded is %t", i+1, got)
 		}
@@ -124,7 +124,7 @@ func TestWhichWaitsEndTheGuess(t *testing.T) {
 
 func TestDeadlineIsNoGuess(t *testing.T) {
 	l, next := new(Lock), Wait{Since: at(1000), Cancellable: true}
-	l.OnLateGrant(Wait{Since: at(0), Cancellable: true, Deadline: at(1000)}, at(1000))
+	l.OnGrantTooLate(Wait{Since: at(0), Cancellable: true, Deadline: at(1000)}, at(1000))
 	if got := l.LateAt(next, at(1000)); got != 0 {
 		t.Errorf("a waiter without a deadline is late at %v", got.Sub(at(0)))
 	}
@@ -134,9 +134,9 @@ func TestDeadlineIsNoGuess(t *testing.T) {
 	}
 }
 
-func TestLateGrantShowsNoOverloadOfAFairLock(t *testing.T) {
+func TestGrantTooLateShowsNoOverloadOfAFairLock(t *testing.T) {
 	l := new(Lock)
-	l.OnLateGrant(Wait{Since: at(0), Deadline: at(1000), Fair: true}, at(1000))
+	l.OnGrantTooLate(Wait{Since: at(0), Deadline: at(1000), Fair: true}, at(1000))
 	if l.Possible() {
 		t.Error("the lock is overloaded, although one slow holder may be the reason")
 	}
@@ -189,7 +189,7 @@ func TestUsedLeaseSeparatesTwoLateOnes(t *testing.T) {
 func TestLeaseWhoseCallerHasLeftIsNotUsed(t *testing.T) {
 	l, w := new(Lock), Wait{Since: at(0), Cancellable: true}
 	l.OnLeaseEnd(Lease{Wait: w, Acquired: at(100), CallerLeft: true}, at(1000))
-	l.OnLateGrant(w, at(1000))
+	l.OnGrantTooLate(w, at(1000))
 	if !l.Possible() {
 		t.Error("the second cancellation was taken for chance")
 	}
@@ -206,7 +206,7 @@ func TestLostPositionLimitsTheWorkToTheStay(t *testing.T) {
 
 func TestNewOverloadStartsWithoutTheGuessOfAForgottenOne(t *testing.T) {
 	l := overloaded()
-	l.OnLateGrant(Wait{Since: at(99_000), Deadline: at(100_000)}, at(100_000))
+	l.OnGrantTooLate(Wait{Since: at(99_000), Deadline: at(100_000)}, at(100_000))
 	if got := l.LateAt(Wait{Since: at(100_000), Cancellable: true}, at(100_000)); got != 0 {
 		t.Errorf("a waiter without a deadline is late at %v", got.Sub(at(0)))
 	}
