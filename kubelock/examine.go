@@ -19,7 +19,7 @@ func (d *Driver) Examine(ctx context.Context, _ time.Duration) []driver.Finding 
 	probe := object{"metadata": object{"name": records.Key(d.prefix + "pawl-doctor")}}
 	_, err := d.api.call(ctx, http.MethodPost, d.api.leases+"?dryRun=All", probe, &struct{}{})
 	if err != nil && !errors.Is(err, records.ErrConflict) {
-		l.Fail("namespace", "check the API server's URL, the credentials, the namespace and its Role",
+		l.Fail("namespace", checkup.Remedy(err, "check the API server's URL, the credentials, the namespace and its Role"),
 			"a Lease cannot be created: %v", err)
 		return l
 	}

@@ -16,7 +16,7 @@ func (d *Driver) Examine(ctx context.Context, _ time.Duration) []driver.Finding 
 	var l checkup.List
 	s := d.store
 	if _, err := d.Inspect(ctx, "pawl examine "+rand.Text()); err != nil {
-		l.Fail("bucket", "check the bucket, the credentials and the policy", "%v", err)
+		l.Fail("bucket", checkup.Remedy(err, "check the bucket, the credentials and the policy"), "%v", err)
 		return l
 	}
 	l.Fine("bucket", "%s can be read", s.location())

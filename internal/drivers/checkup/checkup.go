@@ -2,10 +2,17 @@
 package checkup
 
 import (
+	"context"
+	"errors"
 	"fmt"
+	"io"
+	"io/fs"
+	"net"
+	"os"
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 )
 
 // Writes names the check that fails on a server which responds, but refuses the writes of every lock. A quorum counts
@@ -32,9 +39,24 @@ func (l *List) Fail(check, remedy, format string, args ...any) {
 		Why: fmt.Sprintf(format, args...)})
 }
 
-// NotChecked adds a check that could not run.
+// NotChecked adds a check that could not run. It advises more privileges only if those may be the reason.
 func (l *List) NotChecked(check string, err error) {
-	l.Warn(check, "run pawl doctor as a user with the privilege to read it", "cannot be checked: %v", err)
+	remedy := "see the error: if the backend has refused the request, run pawl doctor as a user with more privileges"
+	if driverkit.IsAny(err, driver.ErrDenied, fs.ErrPermission) {
+		remedy = "run pawl doctor as a user with the privilege to read it"
+	}
+	l.Warn(check, Remedy(err, remedy), "cannot be checked: %v", err)
+}
+
+// Remedy returns the advice for a request that has failed with err. ifRefused is that for a backend that has responded.
+func Remedy(err error, ifRefused string) string {
+	_, isNetwork := errors.AsType[*net.OpError](err)
+	noResponse := isNetwork || driverkit.IsAny(err, context.DeadlineExceeded, os.ErrDeadlineExceeded, io.EOF,
+		io.ErrUnexpectedEOF, driver.ErrUnavailable)
+	if noResponse && !driverkit.Permanent(err) {
+		return "check that the backend can be reached and is not overloaded, and run pawl doctor again"
+	}
+	return ifRefused
 }
 
 // maxSkew is the difference between two clocks that is not reported.
