@@ -42,10 +42,14 @@ type Server struct {
 // $PAWL_SERVERS/kubernetes/bin, by default under ~/.cache/pawl/servers.
 func Start(t testing.TB) *Server {
 	t.Helper()
-	program := filepath.Join(cmp.Or(os.Getenv("PAWL_SERVERS"), os.ExpandEnv("$HOME/.cache/pawl/servers")),
-		"kubernetes/bin/kube-apiserver")
+	prefix := filepath.Join(cmp.Or(os.Getenv("PAWL_SERVERS"), os.ExpandEnv("$HOME/.cache/pawl/servers")), "kubernetes")
+	program := filepath.Join(prefix, "bin", "kube-apiserver")
 	if _, err := os.Stat(program); err != nil {
-		t.Fatalf("%v: run make deps-conda", err)
+		t.Fatalf("kubetest: %v: put kube-apiserver there, or install it with "+
+			"\"micromamba create -c conda-forge -p %s kubernetes-server=1.34.3\". PAWL_SERVERS selects another directory", err, prefix)
+	}
+	if _, err := exec.LookPath("etcd"); err != nil {
+		t.Fatalf("kubetest: %v: install etcd, which is the package etcd-server on Debian", err)
 	}
 	dir, err := os.MkdirTemp("", "kubetest")
 	check(t, err)

@@ -1,7 +1,7 @@
 //go:build unix
 
 // Package s3test starts a SeaweedFS server with its S3 gateway on the loopback, for tests. The program weed must be in
-// $PAWL_SERVERS/seaweedfs/bin, where "make deps-conda" installs it.
+// $PAWL_SERVERS/seaweedfs/bin, by default under ~/.cache/pawl/servers.
 //
 // Its clients and URLs have static credentials and the server's address, and take nothing from the environment.
 package s3test
@@ -55,9 +55,11 @@ func Start(t testing.TB, opts Options) *Server {
 	t.Helper()
 	home, _ := os.UserHomeDir()
 	servers := cmp.Or(os.Getenv("PAWL_SERVERS"), filepath.Join(home, ".cache", "pawl", "servers"))
-	weed := filepath.Join(servers, "seaweedfs", "bin", "weed")
+	prefix := filepath.Join(servers, "seaweedfs")
+	weed := filepath.Join(prefix, "bin", "weed")
 	if _, err := os.Stat(weed); err != nil {
-		t.Fatalf("SeaweedFS is not installed: run make deps-conda (%v)", err)
+		t.Fatalf("s3test: %v: put SeaweedFS's program weed there, or install it with "+
+			"\"micromamba create -c conda-forge -p %s seaweedfs=4.18\". PAWL_SERVERS selects another directory", err, prefix)
 	}
 	dir, err := os.MkdirTemp("", "pawl-s3-")
 	if err != nil {
