@@ -11,6 +11,7 @@ import (
 	"io"
 	"net"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -18,6 +19,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
@@ -147,5 +150,28 @@ func TestLibrarySendsOnlyAVisibleDeadline(t *testing.T) {
 	}
 	if plain, hidden := <-hasDeadline, <-hasDeadline; !plain || hidden {
 		t.Errorf("the server gets a deadline: %v, and a hidden one: %v: see hiddenDeadline", plain, hidden)
+	}
+}
+
+// The driver cannot switch these retries off, so its budget does not count them: see docs/internals/etcd.md.
+func TestLibraryRepeatsARequestAfterTheCodesOfAContext(t *testing.T) {
+	t.Parallel()
+	for code, want := range map[codes.Code]int64{codes.DeadlineExceeded: 100, codes.Canceled: 100, codes.Unavailable: 1} {
+		l, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		var requests atomic.Int64
+		server := grpc.NewServer(grpc.UnknownServiceHandler(func(any, grpc.ServerStream) error {
+			requests.Add(1)
+			return status.Error(code, "from a proxy")
+		}))
+		go server.Serve(l)
+		defer server.Stop()
+		client := newLibraryClient(t, clientv3.Config{Endpoints: []string{l.Addr().String()}, BackoffWaitBetween: time.Microsecond})
+		pb.NewKVClient(client.ActiveConnection()).Txn(t.Context(), &pb.TxnRequest{})
+		if got := requests.Load(); got != want {
+			t.Errorf("%d requests after the code %v, want %d", got, code, want)
+		}
 	}
 }
