@@ -36,10 +36,15 @@ func TestNormalize(t *testing.T) {
 		"u:p@s/s:@tcp(h:1)/db?parseTime=yes": "mysql://u:p%40s%2Fs%3A@h:1/db?parseTime=yes",
 		"u@unix(/run/m.sock)/db?a=b":         "mysql://u@/db?socket=%2Frun%2Fm.sock&a=b",
 		"u:p@/db":                            "mysql://u:p@127.0.0.1/db",
+		"u:p@(:1)/db?@a=b;c#":                "mysql://u:p@127.0.0.1:1/db?%40a=b%3Bc%23",
+		"u@unix/db":                          "mysql://u@/db?socket=%2Ftmp%2Fmysql.sock",
 		"tcp([::1]:2)/db":                    "mysql://[::1]:2/db",
 
 		`host=h port = 1 user=u password='a \'b' dbname=db ssl=x`: "postgres://u:a%20%27b@h:1/db?ssl=x",
 		"host=/run/postgresql dbname=db":                          "postgres:///db?host=%2Frun%2Fpostgresql",
+		"app.x=it's user=u TimeZone=UTC":                          "postgres://u@/?TimeZone=UTC&app.x=it%27s",
+		"postgres://u:p?#@h:/db?role=a@b":                         "postgres://u:p%3F%23@h/db?role=a%40b",
+		"postgres://u@v:p@:1/db":                                  "postgres://u%40v:p@/db?port=1",
 		"host=::1 options='-c a=b'":                               "postgres://[::1]/?options=-c%20a%3Db",
 	} {
 		got, err := Normalize(raw)
@@ -59,6 +64,9 @@ func TestNormalize(t *testing.T) {
 		`"redis://:s3cret@h`:                  "quote",
 		"REDIS_URL=redis://:s3cret@h":         "only the URL",
 		"Host=h;Password=s3cret":              "only the URL",
+		"user=u;password=s3cret":              "only the URL",
+		"database=u:s3cret@tcp(h)/db":         "only the URL",
+		"addr=h:6379 password=s3cret":         "only the URL",
 		"host=h password='s3cret":             "only the URL",
 		"redis-cli -a s3cret -u redis://h":    "scheme",
 		"redis://:s3cret@h x":                 "whitespace",

@@ -2,6 +2,7 @@ package storeurl
 
 import (
 	"errors"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -71,6 +72,10 @@ func TestErrorsHideSecrets(t *testing.T) {
 	}
 }
 
+// wellFormedPattern matches a login that is itself the start of a well-formed connection string, up to a parameter whose
+// value may have an @. No reader can tell that it is a login.
+var wellFormedPattern = regexp.MustCompile(`(?s)[?&](` + strings.Join(parametersWithAt, "|") + `)=|\(.+\)/.*\?`)
+
 // FuzzSecrets puts a password among whatever the user writes around it: neither an error nor the text of the URL shows
 // it.
 func FuzzSecrets(f *testing.F) {
@@ -83,6 +88,9 @@ func FuzzSecrets(f *testing.F) {
 	f.Add("dbname=", "user", "", "", "host")
 	f.Fuzz(func(t *testing.T, scheme, user, before, after, rest string) {
 		if strings.Contains(user+before+after+rest+scheme, secret) || strings.ContainsAny(scheme, ":/") {
+			return
+		}
+		if wellFormedPattern.MatchString(user + ":" + before + secret + after) {
 			return
 		}
 		u, err := Parse(scheme + "://" + user + ":" + before + secret + after + "@" + rest)
@@ -102,6 +110,9 @@ func TestSecured(t *testing.T) {
 		"postgres://a:b@db/x":                    "postgres://a:b@db/x?sslmode=verify-full",
 		"postgres://a:b@db/x?pool=1":             "postgres://a:b@db/x?pool=1&sslmode=verify-full",
 		"postgres://a:b@localhost,db:5433/x":     "postgres://a:b@localhost,db:5433/x?sslmode=verify-full",
+		"postgres://db/x?":                       "postgres://db/x?sslmode=verify-full",
+		"postgres://db/x?a=b&":                   "postgres://db/x?a=b&sslmode=verify-full",
+		"postgres:///x?host=::1":                 "",
 		"postgres://db/x?sslmode=disable":        "",
 		"postgres://localhost:5432/x":            "",
 		"postgres://127.0.0.1/x":                 "",

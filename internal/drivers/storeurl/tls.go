@@ -81,13 +81,14 @@ func Secured(raw string) string {
 			return raw
 		}
 	}
-	switch {
-	case !slices.ContainsFunc(hosts, func(h string) bool { return !isLocal(h) }):
+	if !slices.ContainsFunc(hosts, func(h string) bool { return !isLocal(h) }) {
 		return raw
-	case strings.Contains(raw, "?"):
-		return raw + "&" + add
 	}
-	return raw + "?" + add
+	location, query, _ := strings.Cut(raw, "?")
+	if query != "" && !strings.HasSuffix(query, "&") { // pgx refuses an empty parameter.
+		query += "&"
+	}
+	return location + "?" + query + add
 }
 
 // isLocal reports whether a host is this machine: a socket, or the loopback.
@@ -95,7 +96,9 @@ func isLocal(host string) bool {
 	if host == "" || host[0] == '/' || host[0] == '@' {
 		return true
 	}
-	host, _ = SplitHost(host)
+	if net.ParseIP(host) == nil { // In the parameter host, an IPv6 address has no brackets.
+		host, _ = SplitHost(host)
+	}
 	ip := net.ParseIP(host)
 	return strings.EqualFold(host, "localhost") || ip != nil && ip.IsLoopback()
 }

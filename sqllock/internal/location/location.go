@@ -2,20 +2,17 @@
 package location
 
 import (
-	"cmp"
 	"database/sql"
 	"errors"
 	"fmt"
 	"maps"
 	"net"
 	"net/url"
-	"regexp"
 	"slices"
-	"strings"
 	"time"
 
-	"github.com/go-sql-driver/mysql"
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/jackc/pgx/v5/stdlib"
 
 	"github.com/pawl-lock/pawl/driver"
@@ -80,9 +77,9 @@ func parse(location string) (string, *storeurl.URL, error) {
 
 // invalidParameter names the first parameter of u that check rejects. The client libraries' own errors may contain
 // the password.
-func invalidParameter(u *storeurl.URL, check func(query string) error) error {
+func invalidParameter(u *storeurl.URL, check func(parameter url.Values) error) error {
 	for _, name := range slices.Sorted(maps.Keys(u.Params)) {
-		if check(url.Values{name: u.Params[name]}.Encode()) != nil {
+		if check(url.Values{name: u.Params[name]}) != nil {
 			return bad(fmt.Errorf("the parameter %.40q has an invalid value, or names an unreadable file", name))
 		}
 	}
@@ -95,59 +92,24 @@ func bad(cause error) error {
 }
 
 func openPostgres(location string, u *storeurl.URL) (*sql.DB, string, error) {
-	c, err := pgx.ParseConfig(location)
+	c, err := postgresConfig(location, u)
 	if err != nil {
-		return nil, "", invalidParameter(u, func(query string) error {
-			_, err := pgx.ParseConfig("postgres://localhost/?" + query)
-			return err
-		})
+		return nil, "", err
 	}
 	certificates := stdlib.OptionBeforeConnect(followCertificates(c, u.Params))
 	db := sql.OpenDB(&postgresConnector{config: *c, options: []stdlib.OptionOpenDB{certificates}})
 	return db, fmt.Sprintf("%s/%s", net.JoinHostPort(c.Host, fmt.Sprint(c.Port)), c.Database), nil
 }
 
-// variablePattern matches what can be the name of a system variable, and not the camelCase or hyphenated parameters of
-// other clients.
-var variablePattern = regexp.MustCompile(`^[@a-z0-9_.]+$|^[@A-Z0-9_.]+$|^[@\w.]*_[@\w.]*$`)
-
-func openMySQL(u *storeurl.URL) (*sql.DB, string, error) {
-	database, socket := strings.TrimPrefix(u.Path, "/"), u.Take("socket")
-	switch {
-	case database == "" || strings.Contains(database, "/"):
-		return nil, "", bad(errors.New("it names no database"))
-	case socket == "" && len(u.Hosts) != 1:
-		return nil, "", bad(errors.New("it names no host, or several"))
-	}
-	c := mysql.NewConfig()
-	if len(u.Params) > 0 {
-		var err error
-		c, err = mysql.ParseDSN("/?" + u.Params.Encode())
-		if err != nil {
-			return nil, "", invalidParameter(u, func(query string) error {
-				_, err := mysql.ParseDSN("/?" + query)
-				return err
-			})
-		}
-		// The driver sends every other parameter to the server as SET name=value.
-		for name := range c.Params {
-			if !variablePattern.MatchString(name) {
-				return nil, "", bad(fmt.Errorf("%.40q is neither a parameter of go-sql-driver/mysql (such as tls, "+
-					"timeout, charset) nor a system variable", name))
-			}
-		}
-	}
-	c.User, c.Passwd, c.DBName = u.User, u.Password, database
-	c.Net = "unix"
-	c.Addr = socket
-	if socket == "" {
-		c.Net, c.Addr = "tcp", u.Addresses("3306")[0]
-	}
-	c.Timeout = cmp.Or(c.Timeout, mysqlDialTimeout)
-	c.Logger = &mysql.NopLogger{} // it would write to the standard error
-	connector, err := mysql.NewConnector(c)
+// postgresConfig returns the configuration for the results of parse. It ignores the parameters of pgxpool, which the
+// server would reject.
+func postgresConfig(location string, u *storeurl.URL) (*pgx.ConnConfig, error) {
+	pool, err := pgxpool.ParseConfig(location)
 	if err != nil {
-		return nil, "", bad(errors.New("go-sql-driver/mysql does not take its parameters"))
+		return nil, invalidParameter(u, func(parameter url.Values) error {
+			_, err := pgxpool.ParseConfig("postgres://localhost/?" + parameter.Encode())
+			return err
+		})
 	}
-	return sql.OpenDB(connector), c.Addr + "/" + database, nil
+	return pool.ConnConfig, nil
 }

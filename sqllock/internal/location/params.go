@@ -26,8 +26,12 @@ var postgresAliases = map[string]alias{
 		values: map[string]string{"primary": "read-write", "any": "any"}},
 
 	"loginTimeout": {}, "socketTimeout": {}, "tcpKeepAlive": {}, "prepareThreshold": {}, "stringtype": {},
-	"reWriteBatchedInserts": {}, "pool_max_conns": {}, "pool_min_conns": {}, "pool_max_conn_lifetime": {},
-	"pool_max_conn_idle_time": {}, "pool_health_check_period": {}, "pgbouncer": {},
+	"reWriteBatchedInserts": {}, "pgbouncer": {},
+
+	// postgresConfig ignores all parameters of pgxpool. URLs with one of these may also depend on being encoded again,
+	// which makes a + a space in every version of pgx. Add none.
+	"pool_max_conns": {}, "pool_min_conns": {}, "pool_max_conn_lifetime": {}, "pool_max_conn_idle_time": {},
+	"pool_health_check_period": {},
 }
 
 var (

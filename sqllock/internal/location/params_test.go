@@ -37,6 +37,8 @@ func TestInvalidParameterIsNamed(t *testing.T) {
 		"postgres://h/db?sslmode=s3cret":              "sslmode",
 		"postgres://h/db?a=b&connect_timeout=s3cret":  "connect_timeout",
 		"mysql://h/db?parseTime=s3cret":               "parseTime",
+		"mysql://h/db?strict=s3cret":                  "strict",
+		"postgres://h/db?pool_min_idle_conns=s3cret":  "pool_min_idle_conns",
 		"mysql://h/db?tls=s3cret":                     "tls",
 		"mysql://h/db?ssl-mode=s3cret":                "ssl-mode",
 		"mysql://h/db?ssl-ca=s3cret":                  "ssl-ca",

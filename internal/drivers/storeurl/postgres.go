@@ -1,0 +1,163 @@
+package storeurl
+
+// This file reads the two forms of a connection string of libpq and pgx. TestDSNsAreReadAsByTheirLibrary in
+// sqllock/internal/location compares it with pgx, and lists the deliberate differences.
+
+import (
+	"errors"
+	"net"
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+var errKeywords = errors.New("this is neither a URL nor libpq's \"host=… dbname=…\"; " +
+	"write only the URL, such as postgres://user@host:5432/database or redis://host:6379")
+
+// fromKeywords converts a connection string such as "host=db dbname=shop", and reports whether s is one.
+func fromKeywords(s string) (string, bool) {
+	u := &URL{Scheme: "postgres", Params: url.Values{}}
+	for s != "" {
+		keyword, value, rest, ok := cutSetting(s)
+		if !ok {
+			return "", false
+		}
+		isPassword := keyword == "password" || keyword == "sslpassword"
+		if !isPassword && strings.Contains(s[:len(s)-len(rest)], "://") { // a URL, which may have a password
+			return "", false
+		}
+		u.Params.Set(keyword, value)
+		s = rest
+	}
+	host := u.Params.Get("host")
+	if !selectsPostgres(u.Params) || strings.Contains(host, ";") {
+		return "", false
+	}
+	u.User, u.Password, u.Path = u.Take("user"), u.Take("password"), "/"+u.Take("dbname")
+	if host != "" && !parameterHostPattern.MatchString(host) {
+		u.Params.Del("host")
+		u.Hosts = []string{strings.TrimSuffix(net.JoinHostPort(host, u.Take("port")), ":")}
+	}
+	return u.Encode(), true
+}
+
+// parameterHostPattern matches a host that stays a parameter: a socket, a list, or an address with an unescaped zone.
+var parameterHostPattern = regexp.MustCompile(`[/\\,@]|%([^2]|2[^5]|2$)`)
+
+// selectsPostgres reports whether settings have a keyword of a connection, unlike a line such as DSN=… of an env file.
+func selectsPostgres(settings url.Values) bool {
+	if settings.Has("host") || settings.Has("dbname") || settings.Has("service") {
+		return true
+	}
+	return slices.ContainsFunc([]string{"database", "user", "port", "sslmode"}, func(keyword string) bool {
+		// Errors would show the password of "database=app:password@tcp(host)/shop" or "user=app;password=…".
+		return settings.Has(keyword) && !strings.ContainsAny(settings.Get(keyword), ":;")
+	})
+}
+
+const whitespace = " \t\n\r\v\f"
+
+var (
+	// A keyword is one of libpq, or the name of any setting of the server, such as TimeZone or app.tenant.
+	keywordPattern  = regexp.MustCompile(`^([\pL_][\pL\w$.]*)[\s\v]*=`)
+	quotedPattern   = regexp.MustCompile(`(?s)^'((?:[^'\\]|\\.)*)'`)
+	unquotedPattern = regexp.MustCompile(`(?s)^((?:[^\s\v\\]|\\.)*)(?:[\s\v]|$)`)
+	escapePattern   = regexp.MustCompile(`(?s)\\(.)`)
+
+	// quotedSettingPattern matches what follows an empty value in "password= dbname='shop'". libpq takes it for the
+	// password, but released versions of pawl select that database.
+	quotedSettingPattern = regexp.MustCompile(`^\s+[a-z_]+='`)
+)
+
+// cutSetting returns the first keyword of s, its value, and the settings that follow.
+func cutSetting(s string) (keyword, value, rest string, ok bool) {
+	m := keywordPattern.FindStringSubmatch(s)
+	if m == nil {
+		return "", "", "", false
+	}
+	keyword, s = m[1], s[len(m[0]):]
+	isEmpty := quotedSettingPattern.MatchString(s)
+	s = strings.TrimLeft(s, whitespace)
+	if isEmpty {
+		return keyword, "", s, true
+	}
+	valuePattern := unquotedPattern
+	if strings.HasPrefix(s, "'") {
+		valuePattern = quotedPattern
+	}
+	m = valuePattern.FindStringSubmatch(s)
+	if m == nil {
+		return "", "", "", false
+	}
+	return keyword, escapePattern.ReplaceAllString(m[1], "$1"), strings.TrimLeft(s[len(m[0]):], whitespace), true
+}
+
+// escapePostgres rewrites what follows postgres:// so that Parse and every version of pgx read it alike. It leaves
+// alone what may be a piece of a password, which Parse then refuses.
+func escapePostgres(s string) string {
+	login, s := cutLogin(s)
+	location, query, _ := strings.Cut(s, "?")
+	var parameters []string
+	if m := singleHostPattern.FindStringSubmatch(location); m != nil {
+		switch host, port, path := m[1], m[2], m[3]; {
+		case port == "":
+			location = host + path
+		case host == "" && !strings.Contains("&"+query, "&port="):
+			location = path
+			parameters = append(parameters, "port="+port)
+		case host == "":
+			location = path
+		}
+	}
+	if query != "" {
+		for parameter := range strings.SplitSeq(query, "&") {
+			parameters = append(parameters, escapeParameter(parameter))
+		}
+	}
+	if len(parameters) > 0 {
+		location += "?" + strings.Join(parameters, "&")
+	}
+	return login + location
+}
+
+var (
+	// loginPattern matches a login. It ends at the first @, as in libpq, unless more follow before a / ? or #.
+	loginPattern = regexp.MustCompile(`^([^/@]*(?:@[^/?#]*)?)@`)
+	loginEscaper = strings.NewReplacer("@", "%40", "?", "%3F", "#", "%23")
+
+	// singleHostPattern matches host:port/path, where the host or the port may be empty.
+	singleHostPattern = regexp.MustCompile(`^([^:/,]*|\[[^/,]*\]):(\d*)(/[^@]*)?$`)
+)
+
+// cutLogin returns the escaped login at the start of s with its @, or "", and the rest of s.
+func cutLogin(s string) (login, rest string) {
+	m := loginPattern.FindStringSubmatch(s)
+	if m == nil {
+		return "", s
+	}
+	if _, afterMark, _ := strings.Cut(m[1], "?"); strings.Contains(afterMark, "=") { // host?user=app@server
+		return "", s
+	}
+	return loginEscaper.Replace(m[1]) + "@", s[len(m[0]):]
+}
+
+// parametersWithAt may have an unescaped @ in their values. Any other @ after the host is taken for the end of a login,
+// as in postgres://app:12/pass?wo=rd@host. A password is unlikely to contain one of these names between ? and =.
+var parametersWithAt = []string{"user", "password", "role", "host", "options", "application_name", "ApplicationName",
+	"krbspn", "passfile", "servicefile", "sslcert", "sslkey", "sslpassword", "sslrootcert"}
+
+// escapeParameter escapes the value in name=value.
+func escapeParameter(parameter string) string {
+	name, value, ok := strings.Cut(parameter, "=")
+	if !ok {
+		return parameter
+	}
+	if slices.Contains(parametersWithAt, name) {
+		value = strings.ReplaceAll(value, "@", "%40")
+	}
+	if !strings.Contains(value, "=") { // not user=app;password=…
+		value = strings.ReplaceAll(value, ";", "%3B")
+	}
+	return name + "=" + value
+}
