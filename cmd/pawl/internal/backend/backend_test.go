@@ -71,6 +71,26 @@ func FuzzRedact(f *testing.F) {
 	})
 }
 
+// Nested runs and tickets compare identities with those of released versions, which computed these.
+func TestIdentityOfADSNIsKept(t *testing.T) {
+	for _, name := range []string{"PGHOST", "PGPORT", "PGSERVICE"} {
+		t.Setenv(name, "")
+	}
+	for dsn, want := range map[string]string{
+		`host=h port=1 dbname='a b' user=u options=-c\ a=b`: "postgres|postgres://h:1/a%20b|options=-c+a%3Db|",
+		"host=h password= dbname='d'":                       "postgres|postgres://h/d||",
+		"host=/run database=d pool_max_conns=9":             "postgres|postgres:///|database=d&host=%2Frun&pool_max_conns=9|",
+		"postgresql:///d?host=/a@b&options=-c+a%3Db":        "postgres|postgresql:///d|host=%2Fa%40b&options=-c+a%3Db|",
+		"u:p@/d?loc=Asia/Tokyo&charset=utf8":                "mysql|mysql://127.0.0.1/d|charset=utf8&loc=Asia%2FTokyo|",
+		"u@v:p@tcp6([::1])/d?tls":                           "mysql|mysql://[::1]/d|tls=|",
+		"u@unix(/a@b/s)/d":                                  "mysql|mysql:///d|socket=%2Fa%40b%2Fs|",
+	} {
+		if got := strings.ReplaceAll(Identity(dsn, ""), "\x00", "|"); got != want {
+			t.Errorf("%q has the identity %q, want %q", dsn, got, want)
+		}
+	}
+}
+
 func TestIdentity(t *testing.T) {
 	dir := t.TempDir()
 	t.Chdir(dir)

@@ -32,17 +32,31 @@ func (g *globals) targets(args []string) ([]target, error) {
 	return all, nil
 }
 
+// cutName splits an argument [NAME=]URL. A DSN of libpq begins like one with a name: "host=db user=app" has none, and
+// "main=host=db user=app" has one.
+func cutName(arg string) (name, url string) {
+	name, url, ok := strings.Cut(arg, "=")
+	if !ok || strings.ContainsAny(name, ":/?") {
+		return "", arg
+	}
+	isDSN := backend.Kind(arg) != ""
+	isNamed := backend.Kind(url) != "" && !slices.Contains(freeTextKeywords, name)
+	if isDSN && !isNamed && !backend.IsURL(url) {
+		return "", arg
+	}
+	return name, url
+}
+
+// freeTextKeywords are keywords of libpq whose values may look like a setting, as a password in base64 does.
+var freeTextKeywords = []string{"password", "sslpassword", "application_name"}
+
 // stores returns the backends that the arguments [NAME=]URL of serve and top name. They connect on first use.
 func (g *globals) stores(args []string) ([]admin.Store, error) {
 	names, urls := make([]string, max(len(args), 1)), slices.Clone(args)
 	for i, arg := range args {
-		name, url, ok := strings.Cut(arg, "=")
-		_, err := backend.Normalize(arg) // succeeds for libpq's host=…
-		if ok && !strings.ContainsAny(name, ":/?") && (err != nil || backend.IsURL(url)) {
-			names[i], urls[i] = name, url
-		}
+		names[i], urls[i] = cutName(arg)
 		if len(names[i]) > maxBackendName {
-			return nil, usage("argument %d: NAME has %d bytes; the limit is %d", i+1, len(name), maxBackendName)
+			return nil, usage("argument %d: NAME has %d bytes; the limit is %d", i+1, len(names[i]), maxBackendName)
 		}
 	}
 	targets, err := g.targets(urls)

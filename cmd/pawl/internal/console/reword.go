@@ -35,6 +35,7 @@ var rewordings = [][2]string{
 	{"is longer than Options.MaxTTL", "is longer than max_ttl in the URL"},
 
 	// SQL.
+	{". With a dial function of your own, open the pool yourself and pass it to sqllock.New", ""},
 	{"call CreateSchema once to create it, or name the right one", "create it, or name the right one in the URL"},
 	{"its tables do not fit: CreateSchema says how", "its tables do not fit: pawl schema prints the right ones"},
 	{"let sqllock.Open, CreateSchema or pawl run create them", "let pawl run create them"},
