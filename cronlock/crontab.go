@@ -44,7 +44,10 @@ func fromCrontab(fields []string) ([]string, error) {
 		return nil, errors.New(`remove the leading "-", which in a crontab only turns logging off`)
 	case len(fields) > 5:
 		return nil, fmt.Errorf("it has %d fields instead of the 5 fields minute, hour, day, month and weekday: "+
-			"leave out the seconds and the year of Spring or Quartz, and any command", len(fields))
+			"leave out the seconds and the year of Spring or Quartz, and any command. "+
+			"Write weekdays as names, since 1 is Monday here, but Sunday in Quartz and on AWS. "+
+			"If both the day and the weekday are restricted, either makes a day due here, but Spring requires both. "+
+			"To keep the seconds, use a schedule of robfig/cron as the plan, from a parser with cron.Second", len(fields))
 	case len(fields) != 5:
 		return fields, nil
 	case strings.Contains(strings.Join(fields, " "), "~"):
@@ -70,9 +73,10 @@ var dialects = []struct {
 	item            *regexp.Regexp
 	meaning, remedy string
 }{
-	{regexp.MustCompile(`(?i)^(L(W|-\d+)?|(\d|sun|mon|tue|wed|thu|fri|sat)L)$`), "the last such day of a month in Spring and Quartz", checkInJob},
+	{regexp.MustCompile(`(?i)^L(W|-\d+)$`), "a day near the end of a month in Spring and Quartz", checkInJob},
 	{regexp.MustCompile(`(?i)^\d+W$`), "the nearest weekday in Spring and Quartz", checkInJob},
-	{regexp.MustCompile(`^\w+#\d+$`), "the nth such day of a month in Spring and Quartz", checkInJob},
+	{regexp.MustCompile(`(?i)^(L|(\d|sun|mon|tue|wed|thu|fri|sat)L|\w+#\d+)$`), "in this form or field",
+		"write L as the day of the month, or a weekday such as friL or mon#1"},
 	{regexp.MustCompile(`^H($|[(/])`), "a time that Jenkins chooses", "write a fixed time"},
 }
 

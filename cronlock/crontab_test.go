@@ -1,16 +1,19 @@
 package cronlock_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/robfig/cron/v3"
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/cronlock"
+	"github.com/pawl-lock/pawl/memlock"
 )
 
 // days returns the days of June 2026, which begins on a Monday, on which p has a tick.
@@ -79,11 +82,21 @@ func TestCrontabSyntaxThatCannotWork(t *testing.T) {
 		"0 3 * * * /bin/cleanup": "5 fields",
 		"0 0 3 * * *":            "leave out the seconds",
 		"0 0 3 ? * MON 2030":     "the year",
-		"0 3 L * *":              "the last such day",
-		"0 3 1,L-2 jul *":        `"L-2", the last`,
-		"0 3 ? * FRIL":           "the last such day",
+		"0 3 1,L-2 jul *":        `"L-2", a day near the end`,
+		"0 3 LW * *":             "check the date",
 		"0 3 15W * wed":          "the nearest weekday",
-		"0 3 ? * 7#2":            "the nth such day",
+		"0 3 ? * 7#2":            "name of its weekday",
+		"0 3 ? * monL,6L":        "6L is a Friday in Quartz, and a Saturday in Spring",
+		"0 3 * * mon#0":          "1 to 5",
+		"0 3 * * mon#6":          "1 to 5",
+		"0 3 * * L":              "write L as the day of the month",
+		"0 3 friL * *":           "a weekday such as friL",
+		"0 L * * *":              "write L as the day of the month",
+		"0 3 * * monday#1":       "mon#1",
+		"0 3 28-L * *":           `"L" is not a number`,
+		"0 3 L * ,":              "no values",
+		"0 3 , * friL":           "no values",
+		"0 0 3 L * ?":            "5 fields",
 		"H/15 * * * *":           "Jenkins",
 		"0 3 * jul monday":       `"monday" is not a number`,
 	} {
@@ -91,6 +104,39 @@ func TestCrontabSyntaxThatCannotWork(t *testing.T) {
 			t.Errorf("%q: got %v, want ErrInvalid with %q", spec, err, problem)
 		}
 	}
+}
+
+// Whoever only drops the seconds may get other days, so the refusal must say so.
+func TestRefusalOfSixFieldsWarnsOfOtherDays(t *testing.T) {
+	_, err := cronlock.Parse("0 0 9 ? * 2-6")
+	for _, advice := range []string{"weekdays as names", "Sunday in Quartz", "Spring requires both", "cron.Second"} {
+		if err == nil || !strings.Contains(err.Error(), advice) {
+			t.Errorf("%v lacks %q", err, advice)
+		}
+	}
+}
+
+// This is the refusal's advice for seconds.
+func TestScheduleWithSecondsIsAPlan(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		parser := cron.NewParser(cron.Second | cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow)
+		p, err := parser.Parse("CRON_TZ=UTC 15,45 * * * * *")
+		if err != nil {
+			t.Fatal(err)
+		}
+		locks := pawl.New(memlock.New())
+		defer locks.Close()
+		ctx, cancel := context.WithTimeout(t.Context(), 80*time.Second)
+		defer cancel()
+		var ticks []string
+		locks.ScheduleOn("job", p).Run(ctx, func(ctx context.Context) error {
+			ticks = append(ticks, pawl.Tick(ctx).Format("04:05"))
+			return nil
+		})
+		if got, want := strings.Join(ticks, " "), "00:15 00:45 01:15"; got != want {
+			t.Errorf("the ticks are %s, want %s", got, want)
+		}
+	})
 }
 
 // Earlier releases passed the expression to robfig/cron unchanged, and their processes must agree on the ticks.

@@ -15,6 +15,15 @@ import (
 // fri-sun. The ticks are in the time zone that the expression names ("CRON_TZ=Asia/Shanghai 0 3 * * *"), and otherwise
 // in UTC, so that all nodes have the same ones. The ticks of "@every" are those of [Every].
 //
+// Three forms count within a month. They may be items of a list, as in "15,L" or "mon#1,mon#3":
+//
+//	0 18 L * *      the last day of each month
+//	0 18 * * friL   its last Friday
+//	0 18 * * mon#1  its first Monday; a month without a fifth one has no tick for mon#5
+//
+// The last two need the name of the weekday, because 6L is a Friday in Quartz and a Saturday in Spring. cron, Kubernetes
+// and gocron do not read these forms. Nor does the parser of robfig/cron, so pass the plan to its Schedule method.
+//
 // A job with fixed hours runs once on the days when the clocks change: a time that is skipped is due at the change, and
 // a time that occurs twice is due the first time. A job that runs in every hour follows real time.
 //
@@ -25,6 +34,10 @@ import (
 //	0 0 1,* * mon   Parse: Mondays.                   crontab: every day
 //
 // robfig/cron and gocron do not accept Sunday as 7 or at the end of a range. Write 0 if they read it too.
+//
+// There is no field for seconds. To keep one, use a schedule of robfig/cron as the plan, from a parser with the option
+// cron.Second. When you shorten an expression of Quartz, write its weekdays as names, since 1 is Sunday there. Spring
+// differs if both day fields are restricted: it requires both to match.
 //
 // The error matches pawl.ErrInvalid and names the problem. These are errors, although a crontab may have them: @reboot
 // and the random "~", on which nodes cannot agree; a backward range such as 22-2; and an expression that is never due.
@@ -45,18 +58,17 @@ func parse(spec string) (pawl.Plan, error) {
 	if len(fields) > 0 && fields[0] == "@every" {
 		return parseEvery(strings.Join(fields[1:], " "))
 	}
-	s, err := parseCrontab(fields)
+	c, err := parseCalendar(fields)
 	if err != nil {
 		return nil, err
 	}
-	s.Location = time.UTC
-	if s.Minute == 0 || s.Hour == 0 || s.Dom == 0 || s.Month == 0 || s.Dow == 0 {
+	if c.hasEmptyField() {
 		return nil, errors.New("a field has no values")
 	}
-	if s.Next(time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)).IsZero() {
+	if c.Next(time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)).IsZero() {
 		return nil, errors.New("it is never due: none of its months has such a day")
 	}
-	return plan.Cron{Plan: zoned{s, loc}, Expression: strings.Join(fields, " "), Zone: loc}, nil
+	return plan.Cron{Plan: zoned{c, loc}, Expression: strings.Join(fields, " "), Zone: loc}, nil
 }
 
 // cutZone removes a leading CRON_TZ= or TZ= from fields. Without one the zone is UTC.

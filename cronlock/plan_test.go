@@ -52,7 +52,7 @@ func TestBadExpressions(t *testing.T) {
 // Whatever Parse accepts has a next tick.
 func FuzzParse(f *testing.F) {
 	for _, spec := range []string{"30 2 * * *", "CRON_TZ=Europe/Berlin 0 0 29 2 *", "TZ=UTC @every 1h",
-		"*/5 1-3 ? * MON", "0 0 * * 1-7/2,fri-sun"} {
+		"*/5 1-3 ? * MON", "0 0 * * 1-7/2,fri-sun", "0 0 1,L 2 friL,mon#5"} {
 		f.Add(spec)
 	}
 	f.Fuzz(func(t *testing.T, spec string) {

@@ -1,16 +1,12 @@
 package cronlock
 
-import (
-	"time"
-
-	"github.com/robfig/cron/v3"
-)
+import "time"
 
 // zoned is a cron schedule in a time zone whose clocks may change. robfig/cron loses and repeats ticks at such changes,
 // so it only computes readings of a wall clock, on a calendar without changes.
 type zoned struct {
-	spec *cron.SpecSchedule // in UTC, which stands for that calendar
-	loc  *time.Location     // time.Local means the zone of Next's argument, as in package cron
+	calendar calendar
+	loc      *time.Location // time.Local means the zone of Next's argument, as in package cron
 }
 
 // everyHour has the bits of all hours in cron.SpecSchedule.Hour.
@@ -22,7 +18,7 @@ func (z zoned) Next(t time.Time) time.Time {
 		loc = t.Location()
 	}
 	next := z.nextReached
-	if z.spec.Hour&everyHour == everyHour {
+	if z.calendar.spec.Hour&everyHour == everyHour {
 		next = z.nextShown
 	}
 	tick := next(t.In(loc))
@@ -34,7 +30,7 @@ func (z zoned) Next(t time.Time) time.Time {
 
 // nextReached returns the first instant after t at which the clocks first reach or pass a reading that is due.
 func (z zoned) nextReached(t time.Time) time.Time {
-	for reading := z.spec.Next(readingAt(t)); !reading.IsZero(); reading = z.spec.Next(reading) {
+	for reading := z.calendar.Next(readingAt(t)); !reading.IsZero(); reading = z.calendar.Next(reading) {
 		if tick := firstReached(reading, t.Location()); tick.After(t) {
 			return tick
 		}
@@ -46,7 +42,7 @@ func (z zoned) nextReached(t time.Time) time.Time {
 // periods in order.
 func (z zoned) nextShown(t time.Time) time.Time {
 	for from := t.Add(1); ; from = periodEnd(from) {
-		reading := z.spec.Next(readingAt(from).Add(-1))
+		reading := z.calendar.Next(readingAt(from).Add(-1))
 		if reading.IsZero() {
 			return time.Time{}
 		}

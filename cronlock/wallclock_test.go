@@ -2,6 +2,7 @@ package cronlock_test
 
 import (
 	"archive/zip"
+	"fmt"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -71,6 +72,10 @@ type walkedPlan struct {
 func walkedPlans(day time.Time) []walkedPlan {
 	weekday := func(r time.Time) bool { return r.Weekday() == day.Weekday() }
 	date := func(r time.Time) bool { return r.Day() == day.Day() && r.Month() == day.Month() }
+	nth := (day.Day()-1)/7 + 1
+	sameNth := func(r time.Time) bool { return weekday(r) && (r.Day()-1)/7+1 == nth }
+	last := func(r time.Time) bool { return r.Day() == daysIn(r) }
+	lastOfItsWeekday := func(r time.Time) bool { return weekday(r) && r.Day()+7 > daysIn(r) }
 	at := func(r time.Time, hour, minute int) bool { return r.Hour() == hour && r.Minute() == minute }
 	return []walkedPlan{
 		{"*/15 * * * *", func(r time.Time) bool { return r.Minute()%15 == 0 }},
@@ -79,6 +84,9 @@ func walkedPlans(day time.Time) []walkedPlan {
 		{"0 0 * * *", func(r time.Time) bool { return at(r, 0, 0) }},
 		{"30 0 * * " + day.Format("Mon"), func(r time.Time) bool { return at(r, 0, 30) && weekday(r) }},
 		{"30 2 " + day.Format("2 Jan *"), func(r time.Time) bool { return at(r, 2, 30) && date(r) }},
+		{fmt.Sprint("30 2 * * ", day.Format("Mon#"), nth), func(r time.Time) bool { return at(r, 2, 30) && sameNth(r) }},
+		{"0 * * * " + day.Format("Mon") + "L", func(r time.Time) bool { return r.Minute() == 0 && lastOfItsWeekday(r) }},
+		{"0 0,2 L * *", func(r time.Time) bool { return (at(r, 0, 0) || at(r, 2, 0)) && last(r) }},
 		{"*/20 0-3,23 * * *", func(r time.Time) bool { return r.Minute()%20 == 0 && (r.Hour() <= 3 || r.Hour() == 23) }},
 	}
 }

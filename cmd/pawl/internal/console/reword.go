@@ -16,6 +16,8 @@ var rewordings = [][2]string{
 	{"call pawl.Once at start-up instead", "leave --schedule out, and let pawl run -q --min-hold DURATION " +
 		"keep the other machines from repeating the command"},
 	{"write a fixed time, and set the schedule's Jitter", "write a fixed time"},
+	{"To keep the seconds, use a schedule of robfig/cron as the plan, from a parser with cron.Second",
+		"To keep the seconds, begin the command with a sleep, or write a period such as @every 30s"},
 	{"let it check the date, or implement pawl.Plan", "let it check the date"},
 	{" (a system without zone files needs the import of time/tzdata)", ": write a name such as Europe/Berlin"},
 	{"name the zone in the plan of every node", "name the zone in --schedule on every machine"},
