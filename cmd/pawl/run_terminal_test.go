@@ -280,3 +280,56 @@ func TestPipelineKeepsTheTerminal(t *testing.T) {
 	c.keys("exit\n")
 	c.state()
 }
+
+// The terminal reaches a command through any number of runs, although none of them starts its command in the foreground.
+func TestNestedRunsPromptWithRedirectedOutput(t *testing.T) {
+	t.Parallel()
+	for name, line := range map[string]string{
+		"pipe":       `pawl run a -- pawl run b -- sh tool | cat`,
+		"joined":     `pawl run a -c 'pawl run a -- sh tool; true' >out`,
+		"three":      `pawl run a -- pawl run b -- pawl run c -- sh tool | cat`,
+		"foreground": `pawl run a -- pawl run --foreground b -- pawl run c -- sh tool | cat`,
+	} {
+		for prompt, before := range map[string]string{"read": "", "password": "stty -echo; "} { // SIGTTIN, SIGTTOU
+			t.Run(name+"/"+prompt, func(t *testing.T) {
+				t.Parallel()
+				s := onFiles(t)
+				s.script("tool", before+`echo asking >&2; read line; stty echo; echo "<$line>" >&2`)
+				c := s.on("bash", "--norc", "--noprofile", "-i")
+				c.keys(line + "; echo \"code $?\"; read line; echo \"shell <$line>\"\n")
+				c.await("asking")
+				c.keys("hello\n")
+				c.await("code 0")
+				c.keys("back\n")
+				c.await("shell <back>")
+				if text := c.text.String(); !strings.Contains(text, "<hello>") || strings.Contains(text, "pawl:") {
+					t.Errorf("want the answer, and no message of pawl: %q", text)
+				}
+			})
+		}
+	}
+}
+
+// A nested run that does stop says so, and prompts after fg.
+func TestNestedRunsPromptInTheBackground(t *testing.T) {
+	t.Parallel()
+	for name, lines := range map[string]string{
+		"both runs":       "pawl run a -- pawl run b -- sh tool >out &\n",
+		"a shell between": "pawl run a -- bash --norc --noprofile -i\npawl run b -- sh tool >out &\n",
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := onFiles(t)
+			s.script("tool", `read line; echo "<$line>" >&2`)
+			c := s.on("bash", "--norc", "--noprofile", "-i")
+			c.keys(lines)
+			c.await(`"b": stopped: the lock is lost`)
+			testkit.Eventually(t, "the shell reports the stop", func() bool {
+				c.keys("jobs\n")
+				return strings.Contains(c.text.String(), "Stopped")
+			})
+			c.keys("fg\nhello\n")
+			c.await("<hello>")
+		})
+	}
+}

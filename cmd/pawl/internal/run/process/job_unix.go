@@ -31,13 +31,25 @@ func (p *Process) stopped(s syscall.Signal) {
 	default: // SIGSTOP is deliberate: leave the command stopped
 		return
 	}
-	if p.c.Suspending != nil {
+	passedOn := s != syscall.SIGTSTP && p.tty.withOuterRun() // That run continues us at once, with the terminal.
+	if p.c.Suspending != nil && !passedOn {
 		p.c.Suspending()
 	}
-	// Stop like any other member of the shell's job, so that the shell notices. In an orphaned process group the
-	// command continues at once, as it would without pawl.
-	stopJob()
+	// Stop like any other member of the shell's job, so that the shell or an outer run notices. In an orphaned process
+	// group the command continues at once, as it would without pawl.
+	if s == syscall.SIGTSTP {
+		stopJob()
+	} else {
+		stopForTerminal(s)
+	}
 	p.resume()
+}
+
+// stopForTerminal stops this process's group by SIGTTIN or SIGTTOU, as if it had used the terminal itself, and returns
+// when it has been continued. The runtime has no handler for these signals.
+func stopForTerminal(s syscall.Signal) {
+	unix.Kill(0, s)
+	time.Sleep(50 * time.Millisecond) // the stop may take effect on another thread a little later
 }
 
 // resume continues the command, in the foreground if it wants the terminal and we have it.

@@ -145,7 +145,8 @@ func (p *Process) start() error {
 		stdin = null.Fd()
 	}
 	fds := newFDTable(stdin)
-	env := p.c.Env
+	p.tty = openTerminal()
+	env := p.tty.addOwnGroup(p.c.Env)
 	if p.c.LostFD != "" {
 		r, w, err := os.Pipe()
 		if err != nil {
@@ -183,7 +184,6 @@ func (p *Process) register() {
 	p.mu.Lock()
 	p.informLocked()
 	p.mu.Unlock()
-	p.tty = openTerminal()
 	if p.group != 0 && !p.c.NoStdin && p.tty.interactive() {
 		p.wantsTerminal = p.tty.give(p.group)
 	}

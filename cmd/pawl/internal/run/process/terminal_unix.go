@@ -5,6 +5,9 @@ package process
 import (
 	"os"
 	"os/signal"
+	"slices"
+	"strconv"
+	"strings"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -34,6 +37,27 @@ func foreground(fd int) int {
 
 // inForeground reports whether this process's group is the one in the foreground.
 func (t *terminal) inForeground() bool { return t != nil && foreground(int(t.f.Fd())) == t.own }
+
+// outerGroupsVariable lists the process groups of the outer runs. It is set only at a terminal.
+const outerGroupsVariable = "PAWL_OUTER_GROUPS"
+
+// addOwnGroup returns the command's environment env with this process's group among the outer ones.
+func (t *terminal) addOwnGroup(env []string) []string {
+	if t == nil {
+		return env
+	}
+	const prefix = outerGroupsVariable + "="
+	groups := append(outerGroups(), strconv.Itoa(t.own))
+	env = slices.DeleteFunc(slices.Clone(env), func(variable string) bool { return strings.HasPrefix(variable, prefix) })
+	return append(env, prefix+strings.Join(groups, " "))
+}
+
+func outerGroups() []string { return strings.Fields(os.Getenv(outerGroupsVariable)) }
+
+// withOuterRun reports whether the group of an outer run is the one in the foreground.
+func (t *terminal) withOuterRun() bool {
+	return t != nil && slices.Contains(outerGroups(), strconv.Itoa(foreground(int(t.f.Fd()))))
+}
 
 // interactive reports whether the terminal is this process's input and output, so that the command should start in the
 // foreground. In a pipeline (pawl run … | less) another member of the group may be reading from it.
