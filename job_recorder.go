@@ -30,7 +30,9 @@ const (
 const historyTimeout = 3 * time.Second
 
 // retentionOf returns how long h is kept from now.
-func retentionOf(h *history.History) time.Duration { return history.Retention(time.Until(h.Next)) }
+func retentionOf(h *history.History) time.Duration {
+	return history.Retention(time.Now(), h.Next, h.Jitter)
+}
 
 // recorder keeps the history of a job, for one goroutine at a time. None of its failures fails, skips or repeats a run.
 type recorder struct {

@@ -41,7 +41,8 @@ type Schedule struct {
 
 // ScheduleOptions change how ticks are treated. The zero value is the default.
 type ScheduleOptions struct {
-	// Jitter makes each node wait for a random part of this duration after a tick. Default: none.
+	// Jitter makes each node wait for a random part of this duration after a tick, and the job is overdue that much
+	// later. RunTick does not wait, so set it there to the random delay of the other scheduler. Default: none.
 	Jitter time.Duration
 	// SkipMissed skips a tick if no node is running from its time to the end of its Jitter, or if an earlier run is
 	// under way. Default: the latest such tick is run late.

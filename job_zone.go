@@ -27,7 +27,7 @@ func (s *Schedule) checkZone(ctx context.Context, tick time.Time) error {
 		return nil
 	}
 	next := s.plan.Next(notBefore(tick).In(tick.Location()))
-	keep := history.Retention(time.Until(next)).Truncate(time.Second)
+	keep := history.Retention(time.Now(), next, s.opts.Jitter).Truncate(time.Second)
 	t := s.entry("zone")
 	l, err := t.obtain(ctx, modeTry)
 	if recorded, ok := errors.AsType[*driver.DoneError](err); ok {

@@ -12,7 +12,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/filelock"
+	"github.com/pawl-lock/pawl/internal/client/plan"
+	"github.com/pawl-lock/pawl/internal/command/watch"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
+	"github.com/pawl-lock/pawl/redislock/redistest"
 )
 
 // cronFleet is some machines that have the crontab line of docs/cli.md. Each call is a process of its own.
@@ -270,4 +275,82 @@ func TestTerminalShowsWhyATickIsNotRun(t *testing.T) {
 	call := []string{"run", "--schedule", "0 12 29 2 *", "leap", "--", "true"}
 	s.start(call...).wantCode(0)
 	s.on("pawl", call...).await("has succeeded in attempt 1")
+}
+
+// The history is judged as pawl jobs, the web UI and the alerts will judge it later.
+func TestTimerWithARandomDelayIsOverdueOnlyAfterIt(t *testing.T) {
+	t.Parallel()
+	const day = 24 * time.Hour
+	for name, c := range map[string]struct {
+		command string
+		code    int
+		delay   time.Duration
+	}{
+		"run":             {"true", 0, 3 * time.Hour},
+		"missing command": {"./missing", 127, 3 * time.Hour},
+		"long delay":      {"true", 0, 20 * day}, // longer than a history outlasts its tick
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			dir := t.TempDir()
+			s := onURL(t, "file://"+dir)
+			s.expect(c.code, "", "run", "--schedule", "@every 720h", "--start-within", c.delay.String(), "job", c.command)
+			d, err := filelock.Open(dir, nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			locks := pawl.New(d)
+			defer locks.Close()
+			job, err := locks.Job(t.Context(), "job")
+			if err != nil {
+				t.Fatal(err)
+			}
+			if overdue := watch.JudgeJob(job, job.Next.Add(c.delay+9*time.Minute)).Overdue; overdue != "" {
+				t.Errorf("just after the delay: %s", overdue)
+			}
+			alert := job.Next.Add(c.delay + 11*time.Minute)
+			if watch.JudgeJob(job, alert).Overdue == "" {
+				t.Error("a job that has stopped is not overdue")
+			}
+			stored, err := d.Result(t.Context(), plan.HistoryPrefix+"job")
+			if err != nil || stored.Remaining < time.Until(alert)+6*day {
+				t.Errorf("the history lasts for %v, and the alert begins in %v: %v", stored.Remaining, time.Until(alert), err)
+			}
+		})
+	}
+}
+
+// The line of docs/recipes.md runs beside the crontab line of docs/cli.md.
+func TestRunByHandOverlapsNoTick(t *testing.T) {
+	t.Parallel()
+	f := newCronFleet(t, redistest.Start(t).URL, "backup")
+	_, recipe, _ := strings.Cut(pages(t)["docs/recipes.md"], "## Run a scheduled job by hand")
+	line := strings.NewReplacer("redis://locks.example.com", `"$PAWL_BACKEND"`, "/usr/local/bin/", "sh ").
+		Replace(blocks(recipe, "sh")[0])
+	byHand := func() *proc { return f.startCommand(exec.Command("sh", "-c", "exec "+line)) }
+
+	earlier := f.call("--schedule", "0 2 * * *")
+	f.awaitRuns(1)
+	f.exit(1, "held", byHand())
+	f.script("code", "0")
+	f.exit(0, "", earlier)
+	os.Remove(f.path("code"))
+
+	manual := byHand()
+	f.awaitRuns(2)
+	f.exit(1, "blocked", f.call("-w", "0"))
+	tick := f.call("-v")
+	tick.awaitErr("belongs to the tick")
+	f.awaitRuns(2)
+	f.script("code", "0")
+	f.exit(0, "", manual)
+	f.exit(0, "released", tick)
+	f.want(3, "ok")
+
+	history := f.expect(0, "", "job", "--json", "backup")
+	f.exit(0, "", byHand())
+	f.awaitRuns(4)
+	if after := f.expect(0, "", "job", "--json", "backup"); after != history {
+		t.Errorf("a run by hand has changed the history from %s to %s", history, after)
+	}
 }

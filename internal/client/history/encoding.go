@@ -24,10 +24,11 @@ type Entries struct {
 	Request Request
 }
 
-// Retention returns how long a history is kept whose next tick is that far away: until a week after that tick.
-func Retention(untilNext time.Duration) time.Duration {
+// Retention returns how long a history is kept from now: until a week after the run of its next tick must have started.
+// The job is overdue during that week.
+func Retention(now, next time.Time, jitter time.Duration) time.Duration {
 	const week, century = 7 * 24 * time.Hour, 100 * 365 * 24 * time.Hour
-	return min(max(untilNext, 0), century) + week
+	return min(max(next.Add(jitter).Sub(now), 0), century) + week
 }
 
 // Encode returns the stored form of a History, a Pause or a Request.
@@ -82,15 +83,15 @@ func DecodeRequest(value []byte) Request {
 // Announce returns what a call that cannot run its tick writes in place of the history stored, and for how long. If that
 // is nil, it is a history that waits for the tick. Any other already waits for a tick, and is only kept from expiring.
 // The write undoes no run of another node, whose history has a higher version.
-func Announce(stored []byte, p plan.Plan, tick, now time.Time) (value []byte, keep time.Duration, err error) {
+func Announce(stored []byte, p plan.Plan, jitter time.Duration, tick, now time.Time) ([]byte, time.Duration, error) {
 	h, err := Decode(stored)
 	if err == nil && stored == nil {
 		h.Follow(p, now)
-		h.Describe(p, ByRunTick, 0, now)
+		h.Describe(p, ByRunTick, jitter, now)
 		h.SetNext(tick)
 		stored, err = Encode(1, &h)
 	}
-	return stored, Retention(h.Next.Sub(now)).Truncate(time.Second), err
+	return stored, Retention(now, h.Next, h.Jitter).Truncate(time.Second), err
 }
 
 // Truncate returns valid text of at most limit bytes that begins as s does.

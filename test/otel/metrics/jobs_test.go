@@ -233,7 +233,7 @@ func (f *fleet) mustRun(tick time.Time, fn func(context.Context) error) {
 // missingCommand is a call of pawl run --schedule that cannot find its command.
 func (f *fleet) missingCommand(period time.Duration, tick time.Time) {
 	stored, _ := f.backend.Result(f.ctx, "@job:report")
-	value, keep, err := history.Announce(stored.Value, plan.Every(period), tick, time.Now())
+	value, keep, err := history.Announce(stored.Value, plan.Every(period), 0, tick, time.Now())
 	if err == nil {
 		err = f.backend.PutResult(context.Background(), "@job:report", value, keep)
 	}

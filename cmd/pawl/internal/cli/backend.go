@@ -21,6 +21,7 @@ type target struct {
 	source string // the flag, variable or argument that it came from
 	prefix string
 
+	warned bool // it is the default, and a warning has said that other machines are not excluded
 	shared bool // one of several: a password from outside the URL could reach the wrong server
 
 	// cluster is set when a Kubernetes backend is opened. The copies of a target share it. It is nil for other backends.
@@ -62,7 +63,7 @@ func (t target) flags() string {
 
 // target returns the backend of --backend, else of PAWL_BACKEND, else the default one.
 func (g *globals) target() (target, error) {
-	env, envSet := os.LookupEnv(backend.URLVariable)
+	env := os.Getenv(backend.URLVariable)
 	switch {
 	case g.backend != "":
 		return g.newTarget(g.backend, "--backend")
@@ -74,21 +75,32 @@ func (g *globals) target() (target, error) {
 			g.log.warn("--backend is empty (is a variable unset?): using PAWL_BACKEND")
 		}
 		return g.newTarget(env, backend.URLVariable)
-	case envSet:
-		g.log.alert("PAWL_BACKEND is set but empty: locking on this machine only, so other machines are not " +
-			"excluded. Set it to a URL, or unset it")
-	case backend.PasswordSource(g.passwordFile) != "":
-		g.log.alert(backend.PasswordSource(g.passwordFile) + " is set but neither --backend nor PAWL_BACKEND is: " +
-			"locking on this machine only, so other machines are not excluded")
-	case disposableMachine() != "":
-		g.log.alert("neither --backend nor PAWL_BACKEND is set " + disposableMachine() + ": locking in local files, " +
-			"so other containers and machines are not excluded. If that is intended, pass --backend file:///DIRECTORY")
+	}
+	warning := g.defaultBackendWarning()
+	if warning != "" {
+		g.log.alert(warning)
 	}
 	u, err := backend.Local()
 	if err != nil {
 		return target{}, backendFailure(defaultSource, err)
 	}
-	return target{url: u.Text, kind: u.Kind, source: defaultSource, prefix: g.prefix}, nil
+	return target{url: u.Text, kind: u.Kind, source: defaultSource, prefix: g.prefix, warned: warning != ""}, nil
+}
+
+// defaultBackendWarning returns a warning if the environment suggests that the default backend is a mistake, or "".
+func (g *globals) defaultBackendWarning() string {
+	switch _, isSet := os.LookupEnv(backend.URLVariable); {
+	case isSet:
+		return "PAWL_BACKEND is set but empty: locking on this machine only, so other machines are not " +
+			"excluded. Set it to a URL, or unset it"
+	case backend.PasswordSource(g.passwordFile) != "":
+		return backend.PasswordSource(g.passwordFile) + " is set but neither --backend nor PAWL_BACKEND is: " +
+			"locking on this machine only, so other machines are not excluded"
+	case disposableMachine() != "":
+		return "neither --backend nor PAWL_BACKEND is set " + disposableMachine() + ": locking in local files, " +
+			"so other containers and machines are not excluded. If that is intended, pass --backend file:///DIRECTORY"
+	}
+	return ""
 }
 
 func (g *globals) newTarget(raw, source string) (target, error) {

@@ -21,6 +21,7 @@ type runOptions struct {
 	schedule         string
 	plan             pawl.Plan // of schedule; nil: none
 	retries          int
+	startWithin      time.Duration
 	command          string
 	killAfter        time.Duration
 	onLoss           onLoss
@@ -106,6 +107,8 @@ func (o *runOptions) addFlags(f *pflag.FlagSet) {
 	f.BoolVarP(&o.skip, "skip", "q", false, "exit 0 silently if the lock is held; does not wait unless -w is given")
 	f.StringVar(&o.schedule, "schedule", "", "run each tick of the cron `EXPRESSION` once, among all machines that call this")
 	f.IntVar(&o.retries, "retries", 0, "with --schedule: later calls may try a failed tick again, `N` times in all")
+	f.Var((*console.Duration)(&o.startWithin), "start-within",
+		"with --schedule: the timer may call pawl this long after a tick, so the job\nbecomes overdue that much later; delays nothing")
 	f.StringVarP(&o.command, "command", "c", "", "run `STRING` with $SHELL or /bin/sh, instead of COMMAND")
 	o.ttl = pawl.DefaultTTL
 	f.VarP((*console.Duration)(&o.ttl), "ttl", "t",
@@ -153,6 +156,8 @@ With --schedule:
   No process waits between ticks, so a retry (--retries) or a rerun (pawl job --rerun)
   needs another call before the next tick. With --min-hold, a blocked tick is skipped
   despite -w, because a line without --schedule may have run it.
+  If the timer adds a random delay, pass its limit as --start-within on every machine.
+  The call that creates a job's history in the default backend warns, unless --quiet is set.
   pawl does not follow the variable CRON_TZ, and warns of a call that is on time only there.
   A command that exits with 0 has succeeded, even if SIGTERM has ended its work early.
   Unlike cron, pawl takes "*/2 * mon" as odd days and all Mondays, so restrict either the

@@ -43,12 +43,14 @@ func (inv *invocation) announceTick() error {
 	if !ok {
 		return errors.ErrUnsupported
 	}
+	warnIfNew := inv.newJobWarning(t, d)
+	defer warnIfNew()
 	name := plan.HistoryPrefix + inv.name
 	stored, err := results.Result(ctx, name)
 	if err != nil && !errors.Is(err, pawl.ErrNotHeld) {
 		return err
 	}
-	value, keep, err := history.Announce(stored.Value, plan.In(inv.plan, time.Local), inv.tick, time.Now())
+	value, keep, err := history.Announce(stored.Value, plan.In(inv.plan, time.Local), inv.startWithin, inv.tick, time.Now())
 	if err != nil {
 		return err
 	}

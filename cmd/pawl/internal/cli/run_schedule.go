@@ -33,6 +33,8 @@ func (o *runOptions) checkSchedule(f *pflag.FlagSet) error {
 	switch {
 	case !f.Changed("schedule") && f.Changed("retries"):
 		return usage("run: --retries needs --schedule. To wait for the lock or the backend, use -w")
+	case !f.Changed("schedule") && f.Changed("start-within"):
+		return usage("run: --start-within needs --schedule. To limit the wait for the lock, use -w")
 	case !f.Changed("schedule"):
 		return nil
 	case o.skip || o.conflict == exitOK:
@@ -83,12 +85,12 @@ func namesZone(text string) bool {
 func (o *runOptions) cronZoneWarning(now time.Time) string {
 	zone := strings.TrimSpace(textfile.Unquote(os.Getenv("CRON_TZ")))
 	p, isCron := o.plan.(plan.Cron)
-	if zone == "" || !isCron || namesZone(o.schedule) || isOnTime(p, now) {
+	if zone == "" || !isCron || namesZone(o.schedule) || o.isOnTime(p, now) {
 		return ""
 	}
 	expression := "CRON_TZ=" + zone + " " + p.Expression
 	inVariable, err := cronlock.Parse(expression)
-	if err != nil || !isOnTime(inVariable, now) {
+	if err != nil || !o.isOnTime(inVariable, now) {
 		return ""
 	}
 	return fmt.Sprintf("this call is on time in %s, the zone of the variable CRON_TZ, but --schedule is in this "+
@@ -96,10 +98,37 @@ func (o *runOptions) cronZoneWarning(now time.Time) string {
 		zone, plan.ZoneName(now.Location()), watch.Quote(expression))
 }
 
-// maxCallDelay is how long after a tick a call is on time.
+// maxCallDelay is how long after a tick a call is on time, in addition to --start-within.
 const maxCallDelay = time.Minute
 
-func isOnTime(p pawl.Plan, now time.Time) bool { return now.Sub(plan.OfCall(p, now)) < maxCallDelay }
+func (o *runOptions) isOnTime(p pawl.Plan, now time.Time) bool {
+	return now.Sub(plan.OfCall(p, now)) < o.startWithin+maxCallDelay
+}
+
+// newJobWarning returns a function that warns, once, if the job has meanwhile got a history in the default backend. A
+// line from which cron has dropped PAWL_BACKEND runs on every machine, and nothing else shows that. Later calls find the
+// history and stay quiet, since cron mails each warning.
+func (inv *invocation) newJobWarning(t target, d driver.Driver) (warnIfNew func()) {
+	results, ok := d.(driver.ResultStore)
+	if !ok || t.source != defaultSource || t.warned {
+		return func() {}
+	}
+	read := func() error {
+		ctx, cancel := context.WithTimeout(context.Background(), inv.g.timeout)
+		defer cancel()
+		_, err := results.Result(ctx, plan.HistoryPrefix+inv.name)
+		return err
+	}
+	pending := errors.Is(read(), pawl.ErrNotHeld)
+	return func() {
+		if pending && read() == nil {
+			pending = false
+			inv.g.log.warn("%q is a new job in the default backend, which is for this user on this machine, so other "+
+				"machines are not excluded. To share the job, name a backend in --backend or PAWL_BACKEND; cron does not "+
+				"pass on a container's variables. Later calls do not repeat this warning", inv.name)
+		}
+	}
+}
 
 // runTick runs the command if its tick is to be run here. id and begin are those of acquireAndRun.
 func (inv *invocation) runTick(d driver.Driver, c *pawl.Client, signals chan os.Signal, id string,
@@ -112,11 +141,14 @@ func (inv *invocation) runTick(d driver.Driver, c *pawl.Client, signals chan os.
 	c = c.With(pawl.Options{Holder: inv.label() + "@" + host}) // The history names a node by this alone.
 	// A line without --schedule records its run only by its minimum hold. A tick that waited for that would run twice.
 	options := pawl.ScheduleOptions{Retries: inv.retries, SkipMissed: inv.minHold > 0}
+	options.Jitter = inv.startWithin // RunTick does not wait for it, but stores it in the history.
 	schedule := c.ScheduleOn(inv.name, inv.plan).With(options)
+	warnIfNew := inv.newJobWarning(inv.target, d)
 	err := schedule.RunTick(ctx, inv.tick, inv.tickWait(), func(ctx context.Context) error {
 		if sig := endWait(); sig != nil {
 			return inv.interrupted(sig)
 		}
+		warnIfNew() // The command may run for hours, and pawl may be killed meanwhile.
 		mutex := pawl.FromContext(ctx, inv.name)
 		s = inv.newSupervisor(d, mutex, signals, id, begin)
 		s.lease = tickLock{mutex, ctx}
@@ -131,6 +163,7 @@ func (inv *invocation) runTick(d driver.Driver, c *pawl.Client, signals chan os.
 		return s.runError()
 	})
 	sig := endWait()
+	warnIfNew() // A blocked or a paused tick creates a history too.
 	if s != nil {
 		defer s.close()
 		return inv.conclude(status{WaitedMS: s.acquired.Sub(begin).Milliseconds()}, s, inv.lossAtEnd(s, err))

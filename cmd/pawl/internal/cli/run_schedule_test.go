@@ -46,6 +46,20 @@ func TestOnlyACallThatFollowsCronTZGetsAWarning(t *testing.T) {
 	}
 }
 
+func TestDelayedCallIsOnTime(t *testing.T) {
+	t.Setenv("CRON_TZ", "America/Sao_Paulo") // 03:00 there is 06:00 on the machine
+	p, err := parseSchedule("0 3 * * *")
+	if err != nil {
+		t.Fatal(err)
+	}
+	o := &runOptions{schedule: "0 3 * * *", plan: p, startWithin: 4 * time.Hour}
+	for hour, warned := range map[int]bool{6: false, 9: true, 11: false} {
+		if got := o.cronZoneWarning(time.Date(2030, 1, 31, hour, 0, 30, 0, time.UTC)); (got != "") != warned {
+			t.Errorf("at %d:00: got %q", hour, got)
+		}
+	}
+}
+
 // The machine is in UTC, so each call belongs to a tick that is hours or days old.
 func TestEachStartByCronInAnotherZoneRunsOnce(t *testing.T) {
 	for _, zone := range []string{"America/New_York", "Asia/Tokyo", "Asia/Kolkata"} {

@@ -15,7 +15,7 @@ var rewordings = [][2]string{
 	// Cron expressions.
 	{"call pawl.Once at start-up instead", "leave --schedule out, and let pawl run -q --min-hold DURATION " +
 		"keep the other machines from repeating the command"},
-	{"write a fixed time, and set the schedule's Jitter", "write a fixed time"},
+	{"write a fixed time, and set the schedule's Jitter", "write the earliest time, and pass the longest delay as --start-within"},
 	{"To keep the seconds, use a schedule of robfig/cron as the plan, from a parser with cron.Second",
 		"To keep the seconds, begin the command with a sleep, or write a period such as @every 30s"},
 	{"let it check the date, or implement pawl.Plan", "let it check the date"},
