@@ -203,6 +203,9 @@ func (d *Driver) write(ctx context.Context, e *entry, req *request, c *change, b
 	} else {
 		o, err = d.store.Put(ctx, e.key, c.view.Object, c.data, c.summary)
 	}
+	if err == nil || errors.Is(err, ErrConflict) {
+		e.latencies.add(duration(localNow() - sent))
+	}
 	if err == nil && o.Version == "" {
 		err = errors.New("the response has no version")
 	} else if err == nil && creates && duration(localNow()-began) > d.retention()/2 {
@@ -216,7 +219,6 @@ func (d *Driver) write(ctx context.Context, e *entry, req *request, c *change, b
 		return nil, err
 	}
 	e.writeTook = duration(localNow() - sent)
-	e.latencies.add(e.writeTook)
 	d.clock.update(o.Now, sent)
 	s := c.view.written(o, c.doc)
 	d.install(e, before, s, fromWrite)

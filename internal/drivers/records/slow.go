@@ -21,7 +21,7 @@ import (
 var errSlowRead = fmt.Errorf("the backend is slow, and a read has left the renewal no time for its write (%w)",
 	driver.ErrNotDone)
 
-// latencies are the durations of the last two successful requests for a name.
+// latencies are the durations of the last two requests for a name that were served, also with a conflict.
 type latencies [2]time.Duration
 
 func (l *latencies) add(d time.Duration) { l[0], l[1] = d, l[0] }

@@ -86,6 +86,43 @@ func TestLeaseOutlastsOneTimeoutOnASlowServer(t *testing.T) {
 	}
 }
 
+// deniedWatch is a server whose watch is not permitted, so the cached version stays in use although it is out of date.
+type deniedWatch struct{ *slowServer }
+
+func (deniedWatch) Watch(context.Context, string, func(records.Object)) error {
+	return driver.ErrDenied
+}
+
+// A lease of the default TTL is sure to have time for four attempts.
+func TestRenewalOnASlowServerOutlastsAConflict(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSlowServer(newMemory(), 100*time.Millisecond)
+		_, d := open(t, deniedWatch{s}, records.Options{})
+		h := acquire(t, d, driver.Exclusive, "a:1", 30*time.Second)
+		s.nextLoss.Store(new(lostResponse))
+		s.slow.Store(true)
+		renewInFourAttempts(t, d, h)
+	})
+}
+
+// renewInFourAttempts renews h as the client does, and returns when the successful attempt began.
+func renewInFourAttempts(t *testing.T, d *records.Driver, h driver.Hold) (sent time.Time) {
+	t.Helper()
+	var err error
+	for range 4 {
+		time.Sleep(time.Second)
+		sent = time.Now()
+		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+		err = d.Renew(ctx, []driver.Hold{h})[0]
+		cancel()
+		if err == nil {
+			return sent
+		}
+	}
+	t.Fatalf("the fourth attempt: %v", err)
+	return sent
+}
+
 // The client counts a hold's validity from the call that succeeds. The write of an earlier call must not count for it.
 func TestRenewalIsNotConfirmedByAnEarlierWrite(t *testing.T) {
 	for _, watched := range []bool{false, true} {
@@ -100,17 +137,7 @@ func TestRenewalIsNotConfirmedByAnEarlierWrite(t *testing.T) {
 			h := acquire(t, d, driver.Exclusive, "a:1", ttl)
 			s.nextLoss.Store(new(lostResponse))
 			s.slow.Store(true)
-			var sent time.Time
-			for attempt, err := 1, error(driver.ErrNotDone); err != nil; attempt++ {
-				if attempt == 5 {
-					t.Fatalf("the fourth attempt: %v", err)
-				}
-				time.Sleep(time.Second)
-				sent = time.Now()
-				ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
-				err = d.Renew(ctx, []driver.Hold{h})[0]
-				cancel()
-			}
+			sent := renewInFourAttempts(t, d, h)
 			time.Sleep(time.Until(sent.Add(ttl - time.Millisecond)))
 			_, rival := open(t, ahead(m, 0), records.Options{Skew: time.Millisecond})
 			wantRefused(t, rival, driver.Exclusive)
