@@ -106,9 +106,13 @@ func TestSlowSweepDoesNotHideAFullQuota(t *testing.T) {
 		s := fullServer(t, m)
 		s.listTime = time.Hour
 		c, _ := open(t, s, records.Options{})
-		wantDenied(t, c.Mutex("x").TryDo(t.Context(), noWork))
-		wantDenied(t, c.With(pawl.Options{Wait: time.Second}).Mutex("x").Do(t.Context(), noWork))
-		wantDenied(t, c.Mutex("x").Do(t.Context(), noWork))
+		for wait, want := range map[time.Duration]time.Duration{time.Second: 500 * time.Millisecond, time.Hour: 2 * time.Second} {
+			began := time.Now()
+			wantDenied(t, c.With(pawl.Options{Wait: wait}).Mutex("x").Do(t.Context(), noWork))
+			if took := time.Since(began); took > want {
+				t.Errorf("a call that may wait for %v was denied after %v, want at most %v", wait, took, want)
+			}
+		}
 	})
 }
 
