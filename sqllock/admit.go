@@ -130,7 +130,7 @@ func (c *conn) checkSessions(ctx context.Context) (usable bool) {
 		dbconn.Discard(c.sql)
 		c.driver.discardIdleSoon()
 	}
-	return !reconnect
+	return !reconnect && ctx.Err() == nil
 }
 
 // endSlot returns the slot of c, or orphans it if a statement may still be running.

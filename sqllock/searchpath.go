@@ -101,7 +101,7 @@ func (c *conn) warnOfOtherSchemas(ctx context.Context, age tableAge) error {
 // checkCallersPool is the part of the handshake that looks for other schemas. A pool of Open is exempt: its
 // search_path does not change, and a command that runs each minute would warn each time.
 func (c *conn) checkCallersPool(ctx context.Context) error {
-	if opened := c.driver.ownsDB && c.driver.pool == nil; opened {
+	if c.driver.hasOwnPool() {
 		return nil
 	}
 	return c.warnOfOtherSchemas(ctx, existingTables)

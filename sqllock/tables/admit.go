@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/sqllock/internal/dbconn"
@@ -24,6 +25,7 @@ func (d *Driver) admit(ctx context.Context, class sessions.Class, key string, wr
 	if err != nil {
 		return notApplied(err)
 	}
+	began := time.Now()
 	err = write(context.WithValue(ctx, tagKey{}, slot.Tag))
 	timedOut := err != nil && ctx.Err() != nil && !errors.Is(err, driver.ErrNotDone)
 	mayBeRunning := timedOut || errors.Is(err, fault.ErrUnknown) || fault.Of(err).ConnLost
@@ -32,7 +34,8 @@ func (d *Driver) admit(ctx context.Context, class sessions.Class, key string, wr
 		return err
 	}
 	d.sessions.Orphan(slot)
-	if errors.Is(err, context.DeadlineExceeded) {
+	wasSlow := time.Since(began) >= dbconn.MinSilence // A shorter deadline can pass on a healthy server.
+	if wasSlow && errors.Is(err, context.DeadlineExceeded) {
 		return fmt.Errorf("%w: %w", err, sessions.ErrStalled)
 	}
 	return err

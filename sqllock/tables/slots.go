@@ -66,6 +66,9 @@ func (d *Driver) poolExhausted() error {
 	if d.life.ConfigErr != nil { // there may be no pool
 		return nil
 	}
+	if d.ownsDB { // Only requests that wait for the server can fill it.
+		return nil
+	}
 	if d.opener.Connecting() || driver.Now() < driver.Instant(d.silentUntil.Load()) {
 		return nil
 	}

@@ -193,12 +193,19 @@ func testPausedServerDelaysNoCaller(t *testing.T, s product, open openFunc) {
 	eventually(t, "renewed when the server goes on", func() bool { return renew(t, d, a) == nil })
 }
 
-func testVanishedHostBlocksNobody(t *testing.T, s product) {
-	vanishtest.Run(t, s.Server, func(url string) driver.Driver {
+// opener returns a function that opens a driver for the product's table at a URL.
+func (s product) opener(t *testing.T) func(url string) driver.Driver {
+	return func(url string) driver.Driver {
 		server := *s.Server
 		server.URL = url
 		return product{&server, s.dialect, s.table}.open(t)
-	})
+	}
+}
+
+func testVanishedHostBlocksNobody(t *testing.T, s product) { vanishtest.Run(t, s.Server, s.opener(t)) }
+
+func testPoolOfOpenIsNeverBlamed(t *testing.T, s product) {
+	vanishtest.OwnPool(t, s.Server, s.opener(t))
 }
 
 func testLeaseSurvivesForgottenConnections(t *testing.T, s product) {

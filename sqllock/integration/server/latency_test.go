@@ -16,11 +16,16 @@ import (
 
 // far is s as somebody finds it who is far away: whatever is sent arrives half a round trip later.
 func (s product) far(t testing.TB, round time.Duration) product {
-	server := *s.Server
 	relay := testkit.StartProxy(t, s.Addr)
 	relay.Delay(round / 2)
-	server.URL, server.DSN = strings.Replace(s.URL, s.Addr, relay.Addr, 1),
-		strings.Replace(s.DSN, s.Addr, relay.Addr, 1)
+	return s.through(relay)
+}
+
+// through returns s at the address of a proxy.
+func (s product) through(proxy *testkit.Proxy) product {
+	server := *s.Server
+	server.URL = strings.Replace(s.URL, s.Addr, proxy.Addr, 1)
+	server.DSN = strings.Replace(s.DSN, s.Addr, proxy.Addr, 1)
 	s.Server = &server
 	return s
 }

@@ -3,18 +3,22 @@ package server_test
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/sqllock"
+	"github.com/pawl-lock/pawl/sqllock/internal/dbconn"
+	"github.com/pawl-lock/pawl/sqllock/internal/sessions"
 	"github.com/pawl-lock/pawl/sqllock/sqltest"
 )
 
@@ -327,6 +331,37 @@ func (c *busyClient) checkService(t *testing.T, ended time.Time) {
 		if time.Since(ended) > soon {
 			t.Errorf("%s: after the fault: %v", c.name, err)
 			return
+		}
+	}
+}
+
+// In neither case does a write take long, or lose its response.
+func testHealthyServerIsNotBlamed(t *testing.T, s product) {
+	if s.dialect != sqllock.MySQL {
+		return
+	}
+	mustAcquire(t, s.open(t), "held", time.Hour)
+	for name, call := range map[string]func(*sqllock.Driver){
+		"a fast write and a slow read": func(d *sqllock.Driver) { try(t, d, "held") },
+		"a List that is cancelled": func(d *sqllock.Driver) {
+			for range d.List(within(t, dbconn.MinSilence/5), "") {
+			}
+		},
+	} {
+		var slowReads atomic.Bool
+		proxy := testkit.StartProxy(t, s.Addr)
+		proxy.Watch(nil, func(_ *testkit.Link, w testkit.Direction, data []byte) testkit.Action {
+			if w == testkit.Up && slowReads.Load() && strings.Contains(string(data), "*/ SELECT") {
+				time.Sleep(dbconn.MinSilence)
+			}
+			return testkit.Pass
+		})
+		d := s.through(proxy).open(t)
+		slowReads.Store(true)
+		call(d)
+		_, err := d.Inspect(within(t, dbconn.MinSilence/5), "held")
+		if !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, sessions.ErrStalled) {
+			t.Errorf("after %s: got %v, want a timeout that blames no commit", name, err)
 		}
 	}
 }

@@ -88,20 +88,19 @@ type Limiter struct {
 	mu       sync.Mutex
 	serial   uint64
 	taken    [classes]int       // in use or orphaned
-	writing  map[Slot]time.Time // the slots in use that have sent a write, and when they have sent the last
-	orphaned map[Slot]struct{}
-	seen     time.Time     // when a session was last orphaned, or found to be still running
-	slow     time.Time     // when a slow write has last ended
-	replaced time.Time     // when connections were last closed
-	checked  time.Time     // when the last check was due
-	took     time.Duration // by the last check
-	broken   int           // checks since the last success that have failed, and not by a timeout
+	writing  map[Slot]time.Time // the slots whose write is in flight, and when it was sent
+	orphaned map[Slot]time.Time // when each was orphaned, or last found to be still running
+	slow     time.Time          // when a slow write has last ended
+	replaced time.Time          // when connections were last closed
+	checked  time.Time          // when the last check was due
+	took     time.Duration      // by the last check
+	broken   int                // checks since the last success that have failed, and not by a timeout
 }
 
 // NewLimiter returns a Limiter whose tags differ from those of all others.
 func NewLimiter() *Limiter {
 	return &Limiter{prefix: "/* pawl " + rand.Text()[:10] + " ", writing: make(map[Slot]time.Time),
-		orphaned: make(map[Slot]struct{})}
+		orphaned: make(map[Slot]time.Time)}
 }
 
 // Allows reports whether [Limiter.Take] would succeed.
@@ -167,19 +166,25 @@ func (l *Limiter) Take(class Class, key string) (_ Slot, ok bool) {
 	return Slot{l.prefix + strconv.FormatUint(l.serial, 10) + tagEnd, class, key, time.Now()}, true
 }
 
-// NoteWrite records that a slot is about to send a write. It ignores the zero value.
-func (l *Limiter) NoteWrite(s Slot) {
+// BeginWrite records that a slot is about to send a write. The caller must then call [Limiter.EndWrite]. Both ignore the
+// zero value.
+func (l *Limiter) BeginWrite(s Slot) {
 	if s == (Slot{}) {
 		return
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.endWriteLocked(s)
 	l.writing[s] = time.Now()
 }
 
-func (l *Limiter) endWriteLocked(s Slot) {
-	if sent, ok := l.writing[s]; ok && isSlow(sent) {
+// EndWrite records that the write of a slot has had a response, or has failed.
+func (l *Limiter) EndWrite(s Slot) {
+	if s == (Slot{}) {
+		return
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if isSlow(l.writing[s]) {
 		l.slow = time.Now()
 	}
 	delete(l.writing, s)
@@ -194,7 +199,6 @@ func (l *Limiter) Return(s Slot) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.endWriteLocked(s)
 	l.taken[s.class]--
 }
 
@@ -205,10 +209,8 @@ func (l *Limiter) Orphan(s Slot) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.endWriteLocked(s)
-	l.orphaned[s] = struct{}{}
-	l.seen = time.Now()
-	l.replaced = l.seen
+	l.orphaned[s] = time.Now()
+	l.replaced = time.Now()
 }
 
 // Room returns how many connections may be open beside the orphaned sessions. It is at least two, so that a renewal
@@ -222,8 +224,8 @@ func (l *Limiter) Room() int {
 	return max(maxSlots-len(l.orphaned), 2)
 }
 
-// Stalled reports whether a write is slow or has just been, or an orphaned session was known to exist within the given
-// time.
+// Stalled reports whether a write is slow or has just been, or an orphaned write was known to exist within the given
+// time. An orphaned read does not count: it waits for no commit, and any caller that is cancelled leaves one.
 func (l *Limiter) Stalled(within time.Duration) bool {
 	if l == nil {
 		return false
@@ -235,7 +237,12 @@ func (l *Limiter) Stalled(within time.Duration) bool {
 			return true
 		}
 	}
-	return time.Since(l.slow) < slowFor || len(l.orphaned) > 0 && time.Since(l.seen) < within
+	for s, seen := range l.orphaned {
+		if s.class != Read && time.Since(seen) < within {
+			return true
+		}
+	}
+	return time.Since(l.slow) < slowFor
 }
 
 // ClaimCheck reports whether a request that is held back should call [Limiter.Check] now. It does not wait for an earlier
@@ -265,10 +272,13 @@ func (l *Limiter) Check(ctx context.Context, list Lister) (reconnect bool) {
 	timeout := dbconn.MinSilence + 2*l.took           // A slow server gets 0.5 s, then 1.5 s, then 3.5 s.
 	l.mu.Unlock()
 
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+	bounded, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	began := time.Now()
-	running, err := list(ctx, l.prefix)
+	running, err := list(bounded, l.prefix)
+	if err != nil && callerHasLeft(ctx, began) {
+		return false
+	}
 
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -277,8 +287,10 @@ func (l *Limiter) Check(ctx context.Context, list Lister) (reconnect bool) {
 	case err == nil:
 		l.broken = 0
 		l.freeLocked(slices.DeleteFunc(suspects, func(s Slot) bool { return slices.Contains(running, s.Tag) }))
-		l.seen = time.Now()
-	case ctx.Err() == nil && l.took < dbconn.MinSilence: // The driver may have a timeout of its own.
+		for s := range l.orphaned {
+			l.orphaned[s] = time.Now()
+		}
+	case bounded.Err() == nil && l.took < dbconn.MinSilence: // The driver may have a timeout of its own.
 		l.broken++
 		if l.broken >= maxBrokenChecks { // Nothing else would ever free them.
 			l.freeLocked(suspects)
@@ -289,6 +301,15 @@ func (l *Limiter) Check(ctx context.Context, list Lister) (reconnect bool) {
 		l.replaced = time.Now()
 	}
 	return reconnect
+}
+
+// callerHasLeft reports whether the context of a check has ended in a way that says nothing about the server or the other
+// connections, which may be the application's: by a cancellation, or by a deadline that was too short.
+func callerHasLeft(ctx context.Context, began time.Time) bool {
+	if ctx.Err() == context.DeadlineExceeded {
+		return !isSlow(began)
+	}
+	return ctx.Err() != nil
 }
 
 func (l *Limiter) freeLocked(ended []Slot) {

@@ -278,10 +278,10 @@ func TestStalledFollowsSlowWritesAndOrphanedSessions(t *testing.T) {
 		}
 		slot, _ := l.Take(Write, "")
 		expect(time.Second, false, "while it waits for a connection")
-		l.NoteWrite(slot)
+		l.BeginWrite(slot)
 		expect(time.Millisecond, false, "just after a write was sent")
 		expect(time.Second, true, "while a write is slow")
-		l.Return(slot)
+		l.EndWrite(slot)
 		expect(time.Second, true, "just after a slow write")
 		expect(slowFor, false, "long after a slow write")
 		s.stall(l, Write, "")
@@ -290,4 +290,44 @@ func TestStalledFollowsSlowWritesAndOrphanedSessions(t *testing.T) {
 		l.Check(t.Context(), s.list)
 		expect(0, true, "after a check has found it")
 	})
+}
+
+// Any caller that is cancelled orphans a read.
+func TestOrphanedReadIsNoStall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, s := NewLimiter(), new(server)
+		s.stall(l, Write, "")
+		time.Sleep(time.Hour)
+		s.stall(l, Read, "")
+		if l.Stalled(time.Minute) {
+			t.Error("a read counts as a stall, or has revived one that is an hour old")
+		}
+	})
+}
+
+func TestCheckClosesConnectionsOnlyAfterSilence(t *testing.T) {
+	const brief, long = dbconn.MinSilence / 2, dbconn.MinSilence * 2
+	for _, c := range []struct {
+		name                string
+		cancelled, deadline time.Duration
+		want                bool
+	}{
+		{"cancelled early", brief, time.Hour, false},
+		{"cancelled before the check's timeout", long, time.Hour, false},
+		{"a short deadline", time.Hour, brief, false},
+		{"a long deadline", time.Hour, long, true},
+		{"the check's timeout", time.Hour, time.Hour, true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			l, s := NewLimiter(), &server{latency: time.Minute}
+			s.stall(l, Write, "")
+			l.Check(t.Context(), s.list) // The next one gets 1.5 s.
+			ctx, cancel := context.WithTimeout(t.Context(), c.deadline)
+			defer cancel()
+			defer time.AfterFunc(c.cancelled, cancel).Stop()
+			if reconnect := l.Check(ctx, s.list); reconnect != c.want {
+				t.Errorf("%s: the check returns %v", c.name, reconnect)
+			}
+		})
+	}
 }

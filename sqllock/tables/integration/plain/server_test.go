@@ -24,6 +24,9 @@ func TestServer(t *testing.T) {
 		t.Run("forgotten_connections", func(t *testing.T) {
 			vanishtest.ForgottenConnections(t, db.Server, func(pool *sql.DB) driver.Driver { return onPool(t, db, pool, opts) })
 		})
+		t.Run("own_pool", func(t *testing.T) {
+			vanishtest.OwnPool(t, db.Server, func(url string) driver.Driver { return rowtest.Open(t, url, opts) })
+		})
 		t.Run("demoted", func(t *testing.T) { testDemotedConnectionsAreReplaced(t, db, opts) })
 		t.Run("demoted_observer", func(t *testing.T) { testObserverLeavesDemotedPrimary(t, db) })
 		t.Run("locked_rows", func(t *testing.T) {
@@ -46,6 +49,8 @@ func TestServer(t *testing.T) {
 			t.Run("sql_modes", func(t *testing.T) { testSQLModes(t, db, opts) })
 			t.Run("autocommit", func(t *testing.T) { testNoWriteIsAcknowledgedWithoutAutocommit(t, db) })
 			t.Run("demoted_administrator", func(t *testing.T) { testAdministratorWritesNothing(t, db) })
+			t.Run("cancelled_callers", func(t *testing.T) { testCancelledCallersLeaveThePoolOpen(t, db) })
+			t.Run("short_deadline", func(t *testing.T) { testShortDeadlineBlamesNoCommit(t, db) })
 			t.Run("whole_seconds", func(t *testing.T) { testWholeSecondsEndNoHoldEarly(t, db) })
 		}
 	})
