@@ -12,6 +12,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/sqllock/internal/dbconn"
@@ -23,8 +24,11 @@ import (
 const (
 	listenRetry            = time.Second // after a lost connection
 	listenRetryUnsupported = time.Minute
-	probeTimeout           = 2 * time.Second // for a notification that the driver sends to itself
+	probeTimeout           = 2 * time.Second // for a ping, and for a notification that the driver sends to itself
 	connsPerListener       = 3               // that a pool must allow for each connection that listens
+
+	// pingAfter is the silence after which the connection is checked, since a server that has vanished never closes it.
+	pingAfter = 5 * time.Second
 
 	statusLive = "notifications"
 )
@@ -42,11 +46,13 @@ var (
 type listener struct {
 	driver *Driver
 	status atomic.Value // string
+	pingAt atomic.Int64 // a driver.Instant: when a ping is due; 0: the listener is not waiting for a notification
 
 	mu     sync.Mutex
 	users  int
 	cancel context.CancelFunc
 	drop   context.CancelFunc // ends the current connection
+	ping   context.CancelFunc // interrupts the current wait for notifications, so that a ping follows
 	done   chan struct{}      // closed when the last goroutine has ended
 }
 
@@ -138,12 +144,54 @@ func (l *listener) receive(ctx context.Context, conn *pgx.Conn) error {
 	l.driver.poller.pollNow() // Find what happened before now.
 	l.driver.holdMonitor.recheck()
 	for {
-		payload, err := nextPayload(ctx, conn)
-		if err != nil {
+		if err := l.receiveUntilPing(ctx, conn); err != nil {
 			return err
 		}
-		l.driver.receive(payload)
+		if err := l.sendPing(ctx, conn); err != nil {
+			return fmt.Errorf("no response to a ping: %w", err)
+		}
 	}
+}
+
+// receiveUntilPing handles notifications. It returns nil when [listener.pingIfDue] interrupts it.
+func (l *listener) receiveUntilPing(ctx context.Context, conn *pgx.Conn) error {
+	waiting, interrupt := context.WithCancel(ctx)
+	defer interrupt()
+	l.mu.Lock()
+	l.ping = interrupt
+	l.mu.Unlock()
+	defer l.pingAt.Store(0)
+	for {
+		l.pingAt.Store(int64(driver.Now().Add(pingAfter)))
+		payload, err := nextPayload(waiting, conn)
+		switch {
+		case err == nil:
+			l.driver.receive(payload)
+		case waiting.Err() != nil:
+			return ctx.Err()
+		default:
+			return err
+		}
+	}
+}
+
+// pingIfDue makes the listener check its connection, if that has been silent. It does not block. It is called for each other
+// use of the database and by no timer, so that an idle driver sends nothing.
+func (l *listener) pingIfDue() {
+	at := driver.Instant(l.pingAt.Load())
+	if at == 0 || driver.Now() < at {
+		return
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.ping()
+}
+
+// sendPing loses no notification: pgx keeps those that arrive meanwhile.
+func (l *listener) sendPing(ctx context.Context, conn *pgx.Conn) error {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout+8*l.driver.clock.roundTrip())
+	defer cancel()
+	return conn.Ping(ctx)
 }
 
 func nextPayload(ctx context.Context, conn *pgx.Conn) (string, error) {
