@@ -191,14 +191,44 @@ func (d *Driver) do(ctx context.Context, what string, timeout time.Duration, r *
 	if err := d.life.Ready(ctx); err != nil {
 		return err
 	}
-	d.scheduler.submit(ctx, r)
 	timeout = cmp.Or(timeout, time.Minute)
+	if r.readOnly {
+		res, answer := d.send(ctx, timeout, r)
+		return d.response(what, res, answer)
+	}
+	if err := d.pace(ctx, timeout, r); err != nil {
+		return d.failure(what, result{outcome: notApplied, err: err})
+	}
+	sent := time.Now()
+	res, answer := d.send(ctx, timeout, r)
+	d.pacer.Record(ctx, sent, res.err)
+	return d.response(what, res, answer)
+}
+
+// pace delays a write while the server refuses writes as read-only. An error means that it must not be sent. Renewals do
+// not pass through here, so that none misses a new primary.
+func (d *Driver) pace(ctx context.Context, timeout time.Duration, r *request) error {
+	if !d.pacer.Paced() {
+		return nil
+	}
+	ctx, cancel := d.life.WithTimeout(ctx, timeout)
+	defer cancel()
+	if err := d.pacer.Await(ctx); err != nil {
+		return err
+	}
+	r.lastChance = d.pacer.Paced() && d.opener.MustOpen() // One new connection is enough.
+	return nil
+}
+
+// send submits a request and waits for its result. answer counts only if res is applied.
+func (d *Driver) send(ctx context.Context, timeout time.Duration, r *request) (res result, answer error) {
+	d.scheduler.submit(ctx, r)
 	timer := time.NewTimer(timeout) // A context for the same would allocate several times as much.
 	defer timer.Stop()
 	var cause error
 	select {
 	case <-r.done:
-		return d.response(what, r.finalResult(), r.answer)
+		return r.finalResult(), r.answer
 	case <-ctx.Done():
 		cause = context.Cause(ctx)
 	case <-d.life.Done():
@@ -206,8 +236,7 @@ func (d *Driver) do(ctx context.Context, what string, timeout time.Duration, r *
 	case <-timer.C:
 		cause = driverkit.NoResponse(timeout)
 	}
-	res, answer := d.scheduler.abandon(r, cause)
-	return d.response(what, res, answer)
+	return d.scheduler.abandon(r, cause)
 }
 
 // await waits for a request until ctx ends. A statement that is in flight then continues, and later requests for the

@@ -66,6 +66,7 @@ type Driver struct {
 	poll   poller
 	budget budget
 	role   role.Tracker
+	pacer  role.Pacer
 
 	terminator *stalled.Terminator
 	sessions   *sessions.Limiter // only for MySQL

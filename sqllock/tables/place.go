@@ -34,7 +34,7 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 		return driver.Grant{}, invalid("%d tokens at once: at least 1 and at most %d", span, int64(state.WidestSpan))
 	}
 	var g driver.Grant
-	err := p.driver.do(ctx, "acquire in", p.req.TTL, func(ctx context.Context, t *table) (err error) {
+	err := p.driver.doAs(ctx, ofAcquisition, "acquire in", p.req.TTL, func(ctx context.Context, t *table) (err error) {
 		g, err = p.attempt(ctx, t, span)
 		return err
 	})

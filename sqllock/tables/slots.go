@@ -24,14 +24,19 @@ type budget struct {
 	releases, others slots
 }
 
-// priority says which part of the budget a call uses.
+// priority says which part of the budget a call uses, and whether it is paced.
 type priority uint8
 
 const (
 	ordinary priority = iota
+	ofAcquisition
 	ofRelease
 	ofRenewal
 )
+
+// isPaced reports whether a call waits while the server refuses writes as read-only. A renewal does not, so that none
+// misses a new primary.
+func (p priority) isPaced() bool { return p == ofAcquisition || p == ofRelease }
 
 // slots returns the slots for a priority. The size of the pool is read at the first call, because [New] may precede its
 // settings.

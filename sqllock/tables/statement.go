@@ -316,6 +316,20 @@ func (d *Driver) doAs(ctx context.Context, p priority, what string, ttl time.Dur
 	}
 	ctx, cancel := d.life.WithTimeout(ctx, max(ttl, time.Second))
 	defer cancel()
+	if !p.isPaced() {
+		return d.wrap(what, d.retry(ctx, p, f))
+	}
+	if err := d.pacer.Await(ctx); err != nil {
+		return d.wrap(what, err)
+	}
+	sent := time.Now()
+	err := d.retry(ctx, p, f)
+	d.pacer.Record(ctx, sent, err)
+	return d.wrap(what, err)
+}
+
+// retry calls f until it has a result or ctx ends.
+func (d *Driver) retry(ctx context.Context, p priority, f func(ctx context.Context, t *table) error) error {
 	attempt := func() error {
 		return d.slots(p).run(ctx, func() error {
 			t, err := d.loadTable(ctx)
@@ -344,7 +358,7 @@ func (d *Driver) doAs(ctx context.Context, p priority, what string, ttl time.Dur
 		}
 		d.terminator.Start() // It may have waited for a locked row.
 	}
-	return d.wrap(what, err)
+	return err
 }
 
 // conn takes a connection from the pool. The caller must close it.

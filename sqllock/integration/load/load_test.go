@@ -3,7 +3,6 @@ package load
 
 import (
 	"strings"
-	"sync"
 	"testing"
 
 	"github.com/pawl-lock/pawl/internal/tests/loadtest"
@@ -42,17 +41,8 @@ func TestLoadLevelsOff(t *testing.T) {
 				}
 				return p.backend(t, m, shared)
 			}
-			// Only a new connection can reach a new primary, so each retry of a caller opens one to a read-only server. A
-			// connection costs up to five requests. The faster the machine, the fewer retries share one.
-			readOnly := loadtest.Harness{Start: start, Faults: []loadtest.Fault{loadtest.Refusal}, Requests: 100, Connections: 20}
-			var runs sync.WaitGroup
-			defer runs.Wait()
-			runs.Go(func() { loadtest.Run(t, readOnly) })
-
 			// pgx checks an idle connection and prepares a statement before it runs it: three responses for one renewal.
-			others := []loadtest.Fault{loadtest.Slow, loadtest.ShortStall, loadtest.Stall, loadtest.Disconnect}
-			loadtest.Run(t, loadtest.Harness{Start: start, Faults: others, Requests: 25, Connections: 6,
-				SlowEndsLeases: name == "PostgreSQL"})
+			loadtest.Run(t, loadtest.Harness{Start: start, Requests: 25, Connections: 6, SlowEndsLeases: name == "PostgreSQL"})
 		})
 	}
 }

@@ -155,3 +155,7 @@ func testReadOnlyServerRefusesWrites(t *testing.T, s product) {
 	eventually(t, "renewed when the server writes again", func() bool { return renew(t, as, a) == nil })
 	mustRelease(t, as, a)
 }
+
+func testCallersShareConnectionsToAReadOnlyServer(t *testing.T, s product) {
+	roletest.Refusals(t, s.Server, s.opener(t))
+}

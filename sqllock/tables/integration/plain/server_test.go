@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/sqllock/internal/roletest"
 	"github.com/pawl-lock/pawl/sqllock/internal/vanishtest"
 	"github.com/pawl-lock/pawl/sqllock/tables"
 	"github.com/pawl-lock/pawl/sqllock/tables/internal/rowtest"
@@ -29,6 +30,11 @@ func TestServer(t *testing.T) {
 		})
 		t.Run("demoted", func(t *testing.T) { testDemotedConnectionsAreReplaced(t, db, opts) })
 		t.Run("demoted_observer", func(t *testing.T) { testObserverLeavesDemotedPrimary(t, db) })
+		t.Run("read_only", func(t *testing.T) {
+			layout := tables.Plain{Table: "refusals"}
+			db.Create(t, layout)
+			roletest.Refusals(t, db.Server, func(url string) driver.Driver { return rowtest.Open(t, url, layout) })
+		})
 		t.Run("locked_rows", func(t *testing.T) {
 			rowtest.LockedRows(t, db, rowtest.Open(t, db.URL, opts), "locks", "lock_key")
 		})
