@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
+	"github.com/pawl-lock/pawl/internal/drivers/sqlerr"
 	"github.com/pawl-lock/pawl/sqllock/internal/location"
 )
 
@@ -29,7 +30,7 @@ import (
 // creates the file, but not its directory, and switches it to WAL mode.
 //
 // Bytes that have a meaning in URLs are written as %XX. A server's database must exist. Errors never show the URL,
-// since it carries a password.
+// since it carries a password. A parameter that the server rejects is an error that matches pawl.ErrInvalid.
 func Open(ctx context.Context, url string, opts *Options) (*Driver, error) {
 	d, err := open(url, opts, location.File{Create: true})
 	if err != nil {
@@ -41,7 +42,10 @@ func Open(ctx context.Context, url string, opts *Options) (*Driver, error) {
 		err = d.CreateSchema(ctx)
 	}
 	if err != nil {
-		d.Close()
+		defer d.Close()
+		if rejected := sqlerr.RejectedSetting(ctx, d.db.Source, err); rejected != nil {
+			return nil, fmt.Errorf("sqllock: %w", rejected)
+		}
 		return nil, driverkit.OpenError(ctx, err)
 	}
 	return d, nil

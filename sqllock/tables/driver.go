@@ -15,6 +15,7 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/fence/sqltx"
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
+	"github.com/pawl-lock/pawl/internal/drivers/sqlerr"
 	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/sqllock/internal/dbconn"
 	"github.com/pawl-lock/pawl/sqllock/internal/fault"
@@ -139,7 +140,10 @@ func Open(ctx context.Context, url string, l Layout) (*Driver, error) {
 	d.ownsDB = true
 	d.where = where
 	if err := d.Check(ctx); err != nil {
-		d.Close()
+		defer d.Close()
+		if rejected := sqlerr.RejectedSetting(ctx, db, fault.ServerError(err)); rejected != nil {
+			return nil, fmt.Errorf("tables: %w", rejected)
+		}
 		return nil, driverkit.OpenError(ctx, err)
 	}
 	return d, nil

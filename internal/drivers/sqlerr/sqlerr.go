@@ -20,24 +20,30 @@ type Code struct {
 
 // Of returns the code of the first database error in err's tree.
 func Of(err error) Code {
+	code, _ := first(err)
+	return code
+}
+
+// first returns the first database error in err's tree and its code, or zero values.
+func first(err error) (Code, error) {
 	v := reflect.Indirect(reflect.ValueOf(err))
 	if !v.IsValid() { // nil, or a nil pointer
-		return Code{}
+		return Code{}, nil
 	}
 	if c := (Code{sqlState(err), mysqlNumber(v), sqliteCode(err, v)}); c != (Code{}) {
-		return c
+		return c, err
 	}
 	switch err := err.(type) {
 	case interface{ Unwrap() error }:
-		return Of(err.Unwrap())
+		return first(err.Unwrap())
 	case interface{ Unwrap() []error }:
 		for _, wrapped := range err.Unwrap() {
-			if c := Of(wrapped); c != (Code{}) {
-				return c
+			if c, found := first(wrapped); found != nil {
+				return c, found
 			}
 		}
 	}
-	return Code{}
+	return Code{}, nil
 }
 
 func sqlState(err error) (state string) {

@@ -10,9 +10,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/go-sql-driver/mysql"
-	"github.com/jackc/pgx/v5/pgconn"
-
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/drivers/storeurl"
@@ -31,11 +28,6 @@ func newOpenError(raw string, err error) *openError {
 	u, parseErr := storeurl.Parse(raw)
 	if parseErr != nil {
 		return e
-	}
-	if message := rejectedSetting(u, err); message != "" {
-		// err may match ErrUnavailable, which advises a retry, so it is not wrapped.
-		e.err = fmt.Errorf("%w: the server rejects a setting (%s): remove or correct that parameter of the URL",
-			driver.ErrInvalid, message)
 	}
 	if errors.Is(err, driver.ErrDenied) || IsDenial(err.Error()) {
 		e.hints = passwordHints(cmp.Or(u.Password, u.Params.Get("password")))
@@ -72,30 +64,6 @@ func IsDenial(text string) bool {
 		}
 	}
 	return false
-}
-
-// rejectedSetting returns the message of a SQL server that has refused a connection because of a setting, or "". The
-// client libraries send every parameter of the URL that they do not know as a setting.
-func rejectedSetting(u *storeurl.URL, err error) string {
-	const unknownVariable = 1193
-	if e, ok := errors.AsType[*mysql.MySQLError](err); ok && e.Number == unknownVariable {
-		for name := range u.Params { // pawl sets variables too.
-			if strings.Contains(e.Message, "'"+name+"'") {
-				return e.Message
-			}
-		}
-	}
-	_, connecting := errors.AsType[*pgconn.ConnectError](err)
-	e, ok := errors.AsType[*pgconn.PgError](err)
-	if !ok || !connecting {
-		return ""
-	}
-	const undefinedObject, invalidValue = "42704", "22023"
-	fromPgBouncer := strings.HasPrefix(e.Message, "unsupported startup parameter")
-	if e.Code == undefinedObject || e.Code == invalidValue || fromPgBouncer {
-		return e.Message
-	}
-	return ""
 }
 
 var assignmentPattern = regexp.MustCompile(`^(export +)?\w*(PASSWORD|password)\w*=`)
