@@ -54,3 +54,12 @@ func (c *serverClock) roundTrip() time.Duration {
 	defer c.mu.Unlock()
 	return c.fastest
 }
+
+// currentRoundTrip is [serverClock.roundTrip] for a statement that was sent at the given time, and has just returned. It
+// follows a rise of the latency at once, and not after a minute.
+//
+// Only half of the statement's time counts, because it may have needed two round trips. So after a rise from 1 to 200 ms the
+// result is 100 ms, and at a steady latency it is that of roundTrip.
+func (c *serverClock) currentRoundTrip(sent time.Time) time.Duration {
+	return max(c.roundTrip(), time.Since(sent)/2)
+}

@@ -30,6 +30,7 @@ func testReservation(t *testing.T, db database) {
 		run("Waits/"+name, func(r *reserver) { r.waits(prepare(r)) })
 	}
 	run("UrgentRequestsPass", (*reserver).urgentRequestsPass)
+	run("AfterTheLatencyHasRisen", (*reserver).afterTheLatencyHasRisen)
 	run("IsNoHolder", (*reserver).isNoHolder)
 	run("RefusalRemovesIt", (*reserver).refusalRemovesIt)
 	run("DamagedOnesAreRemoved", (*reserver).damagedOnesAreRemoved)
@@ -222,6 +223,30 @@ func (r *reserver) urgentRequestsPass() {
 		}
 		return row.reservation == end
 	})
+}
+
+// The driver still remembers its short round trip. A model of a nearer process writes the row before each statement.
+func (r *reserver) afterTheLatencyHasRisen() {
+	const latency, age = 100 * time.Millisecond, 10 * time.Millisecond
+	acquire(r.t, r.other, r.permit()) // The release of a sole hold would need no revision.
+	h := acquire(r.t, r.d, r.permit())
+	writes := 0
+	ctx := intercept(r.t.Context(), func(s statement) error {
+		time.Sleep(latency)
+		if strings.HasPrefix(r.stored(), reservationStart) {
+			return nil
+		}
+		if s.writes() {
+			writes++
+		}
+		changed := time.Now().Add(-age).UnixMicro()
+		_, err := r.direct.Exec(fmt.Sprint("UPDATE pawl_lock SET rev = rev + 7, changed = ", changed, r.where()))
+		return err
+	})
+	r.check(r.d.Release(ctx, h, driver.End{}))
+	if writes > 2*maxFasterVersions {
+		r.t.Errorf("the release has lost %d times, as if the other process were no nearer", writes)
+	}
 }
 
 func (r *reserver) isNoHolder() {

@@ -16,7 +16,8 @@ import (
 
 // step is one attempt at a batch of requests. On a server it is [step.readApplyWrite]: read the rows without locks,
 // apply the requests in memory, and write each changed row with a compare-and-swap on its revision. No lock is held
-// between the statements, so isolation levels and poolers do not matter.
+// between the statements, so exclusion holds at any isolation level and behind any pooler. Only the statements that wait for
+// a busy row need PostgreSQL's default level to make progress: see rowwait.go.
 //
 // That path is correct by itself. Each [shortcut] only saves some of its statements.
 type step struct {
@@ -188,7 +189,7 @@ func (s *step) decide(ctx context.Context, r *request, snap *snapshot) error {
 		return nil
 	}
 	if !s.driver.product.embedded { // SQLite has no compare-and-swap.
-		r.contention.observe(rec, serverTime(s.Now), s.driver.clock.roundTrip())
+		r.contention.observe(rec, serverTime(s.Now), s.driver.clock.currentRoundTrip(snap.sent))
 		if r.isNewcomer {
 			r.contention.letOthersReserveFirst()
 		}
