@@ -22,6 +22,7 @@ import (
 
 // Examine checks the server's role, durability, replication and clock, the tables and their schema, and how waiters are
 // notified. It changes nothing and needs only the SELECT privilege. What it cannot check is a warning that says "cannot tell".
+// Among several PostgreSQL hosts of [Open] it examines the primary, which new connections prefer from then on.
 func (d *Driver) Examine(ctx context.Context, _ time.Duration) []driver.Finding {
 	var l checkup.List
 	if d.life.ConfigErr != nil {
@@ -29,6 +30,10 @@ func (d *Driver) Examine(ctx context.Context, _ time.Duration) []driver.Finding 
 		return l
 	}
 	err := d.withConn(ctx, "examine", time.Minute, func(ctx context.Context, c *conn) error {
+		if other := c.lookForPrimary(ctx); other != nil {
+			defer other.close()
+			c = other
+		}
 		c.dialect.examine(ctx, c, &l)
 		c.examineTables(ctx, &l)
 		c.examineVisibility(ctx, &l)
@@ -47,6 +52,22 @@ func (d *Driver) Examine(ctx context.Context, _ time.Duration) []driver.Finding 
 	}
 	d.examineWaiting(ctx, &l)
 	return l
+}
+
+// lookForPrimary returns a connection to the server that writes would reach, if c leads to a standby and the pool may
+// choose another. Otherwise it returns nil. It leaves half of the time, so that c can be examined if no other host responds.
+func (c *conn) lookForPrimary(ctx context.Context) *conn {
+	d := c.driver
+	if !d.preference.Applies() || !fault.Of(c.requirePrimary(ctx)).ReadOnly {
+		return nil
+	}
+	d.preference.PreferPrimary()
+	d.discardIdle()
+	deadline, _ := ctx.Deadline() // withConn has set one.
+	ctx, cancel := context.WithTimeout(ctx, time.Until(deadline)/2)
+	defer cancel()
+	other, _ := d.connect(ctx) // After an error, the finding about c's role says what is wrong.
+	return other
 }
 
 const lostLocks = "a crash of the server gives away locks that it had granted, while their holders still work"

@@ -26,6 +26,9 @@ import (
 // means sslmode=verify-full or tls=true. The trusted authorities are the system's, or those in the file that the
 // environment variable SSL_CERT_FILE names.
 //
+// With several PostgreSQL hosts, a connection takes the first that responds. Once a write has been refused as read-only, new
+// connections prefer a primary, and take a standby only if there is none. The parameter target_session_attrs overrides that.
+//
 // For SQLite the program must import a driver that registers as "sqlite" or "sqlite3", such as modernc.org/sqlite. Open
 // creates the file, but not its directory, and switches it to WAL mode.
 //
@@ -62,13 +65,15 @@ func open(url string, opts *Options, file location.File) (*Driver, error) {
 	if _, err := opts.withDefaults(); err != nil {
 		return nil, err
 	}
-	db, kind, where, err := location.Open(url, file)
+	preference := new(location.Preference)
+	db, kind, where, err := location.OpenWith(url, file, preference)
 	if err != nil {
 		return nil, fmt.Errorf("sqllock: %w", err)
 	}
 	d := New(db, kind, opts)
 	d.ownsDB = true
 	d.address = where
+	d.preference = preference
 	d.createsFile = file.Create
 	db.SetMaxOpenConns(ownPoolSize)
 	db.SetMaxIdleConns(ownPoolSize)
@@ -76,7 +81,8 @@ func open(url string, opts *Options, file location.File) (*Driver, error) {
 	return d, nil
 }
 
-// OpenDB returns a pool for a URL of [Open], for work beside the locks. It does no I/O.
+// OpenDB returns a pool for a URL of [Open], for work beside the locks. It does no I/O. With several PostgreSQL hosts, it
+// needs target_session_attrs=read-write to find the primary.
 func OpenDB(url string) (*sql.DB, error) {
 	db, _, _, err := location.Open(url, location.File{Create: true, BusyTimeout: statementTimeout})
 	return db, err

@@ -296,6 +296,7 @@ func (s *scheduler) work() {
 		}
 		batch := s.take()
 		if err != nil {
+			s.driver.leaveStandby(err)
 			res := unwrittenResult(err)
 			res.transient = res.transient || errors.Is(err, context.DeadlineExceeded) // The callers' deadlines decide.
 			setResults(batch, res)
@@ -451,6 +452,9 @@ func (c withValues) Value(key any) any {
 // retryOnNewConnection makes the refusals of a read-only server transient, until their requests have had a new
 // connection, which may reach a new primary. Each read-only connection is discarded, so the idle ones run out.
 func (s *scheduler) retryOnNewConnection(batch []*request) {
+	for _, r := range batch {
+		s.driver.leaveStandby(r.result.err)
+	}
 	_, _, idle := s.driver.poolStats()
 	for _, r := range batch {
 		if r.result.outcome == notApplied && fault.Of(r.result.err).ReadOnly {

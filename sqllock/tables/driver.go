@@ -69,6 +69,8 @@ type Driver struct {
 	role   role.Tracker
 	pacer  role.Pacer
 
+	preference *location.Preference // of the pool of Open; otherwise it never changes
+
 	terminator *stalled.Terminator
 	sessions   *sessions.Limiter // only for MySQL
 
@@ -93,6 +95,7 @@ var (
 func New(db *sql.DB, dialect sqltx.Dialect, l Layout) *Driver {
 	d := &Driver{kind: dialect, syntax: syntaxes[dialect], life: driverkit.NewLifetime(context.Background())}
 	d.db = dbconn.NewPool(db, dialect)
+	d.preference = new(location.Preference)
 	d.pooled = driverkit.NewPooled(d.poolExhausted)
 	d.opener = dbconn.NewOpener(d.life, d.db.DB, d.db.Usage)
 	d.poll = poller{driver: d, wake: make(chan struct{}, 1), places: map[*place]string{}}
@@ -132,13 +135,15 @@ func resolveLayout(dialect sqltx.Dialect, l Layout) (layout, error) {
 // Open returns a driver with a pool of its own, which Close closes, and checks that the table exists and fits. The URL
 // is that of sqllock.Open. No table is created: see [Driver.CreateSchema].
 func Open(ctx context.Context, url string, l Layout) (*Driver, error) {
-	db, dialect, where, err := location.Open(url, location.File{})
+	preference := new(location.Preference)
+	db, dialect, where, err := location.OpenWith(url, location.File{}, preference)
 	if err != nil {
 		return nil, fmt.Errorf("tables: %w", err)
 	}
 	d := New(db, dialect, l)
 	d.ownsDB = true
 	d.where = where
+	d.preference = preference
 	if err := d.Check(ctx); err != nil {
 		defer d.Close()
 		if rejected := sqlerr.RejectedSetting(ctx, db, fault.ServerError(err)); rejected != nil {

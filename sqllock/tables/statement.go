@@ -342,13 +342,7 @@ func (d *Driver) retry(ctx context.Context, p priority, f func(ctx context.Conte
 			return err
 		})
 	}
-	err := fault.Retry(ctx, attempt)
-	if fault.Of(err).ReadOnly { // After a failover only new connections reach the new primary.
-		d.discardIdle()
-		if !errors.Is(err, fault.ErrUnknown) {
-			err = fault.Retry(ctx, attempt)
-		}
-	}
+	err := d.retryOnPrimary(ctx, attempt)
 	if err != nil && ctx.Err() != nil {
 		if hadConnection := !errors.Is(err, driver.ErrNotDone); hadConnection {
 			d.silentUntil.Store(int64(driver.Now().Add(silentFor)))
@@ -359,6 +353,21 @@ func (d *Driver) retry(ctx context.Context, p priority, f func(ctx context.Conte
 		d.terminator.Start() // It may have waited for a locked row.
 	}
 	return err
+}
+
+// retryOnPrimary is [fault.Retry], and again with new connections if the server is read-only. After a failover only those
+// reach the new primary.
+func (d *Driver) retryOnPrimary(ctx context.Context, attempt func() error) error {
+	err := fault.Retry(ctx, attempt)
+	if !fault.Of(err).ReadOnly {
+		return err
+	}
+	d.preference.PreferPrimary()
+	d.discardIdle()
+	if errors.Is(err, fault.ErrUnknown) {
+		return err
+	}
+	return fault.Retry(ctx, attempt)
 }
 
 // conn takes a connection from the pool. The caller must close it.

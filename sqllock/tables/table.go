@@ -168,7 +168,7 @@ func (d *Driver) CreateSchema(ctx context.Context) error {
 	ctx, cancel := d.life.WithTimeout(ctx, driver.MaxTTL)
 	defer cancel()
 	for _, statement := range d.layout.schema {
-		err := fault.Retry(ctx, func() error {
+		err := d.retryOnPrimary(ctx, func() error {
 			return d.create(ctx, statement)
 		})
 		if err != nil {

@@ -23,10 +23,11 @@ import (
 // spareBackoff is the delay after a spare attempt has failed. By the next one, a standby may have been promoted.
 const spareBackoff = 2 * time.Second
 
-// postgresConnector is the connector of pgx, with spare attempts.
+// postgresConnector is the connector of pgx, with spare attempts and a [Preference].
 type postgresConnector struct {
-	config  pgx.ConnConfig
-	options []stdlib.OptionOpenDB
+	preference *Preference
+	config     pgx.ConnConfig
+	options    []stdlib.OptionOpenDB
 }
 
 // attempt is the result of one pass of pgx through the addresses.
@@ -37,8 +38,15 @@ type attempt struct {
 
 func (*postgresConnector) Driver() sqldriver.Driver { return stdlib.GetDefaultDriver() }
 
-// Connect returns the result of the first attempt, unless a spare one connects earlier or its login is refused.
 func (c *postgresConnector) Connect(ctx context.Context) (sqldriver.Conn, error) {
+	if c.preference.primary.Load() {
+		return c.connectToPrimary(ctx)
+	}
+	return c.connect(ctx, c.config)
+}
+
+// connect returns the result of the first attempt, unless a spare one connects earlier or its login is refused.
+func (c *postgresConnector) connect(ctx context.Context, config pgx.ConnConfig) (sqldriver.Conn, error) {
 	var attempts sync.WaitGroup
 	defer attempts.Wait()
 	ctx, cancel := context.WithCancel(ctx)
@@ -68,7 +76,7 @@ func (c *postgresConnector) Connect(ctx context.Context) (sqldriver.Conn, error)
 	}
 
 	first, spares := make(chan attempt), make(chan attempt)
-	start(c.config, first)
+	start(config, first)
 	var slowAddresses []string
 	var retry <-chan time.Time
 	for {
@@ -77,30 +85,36 @@ func (c *postgresConnector) Connect(ctx context.Context) (sqldriver.Conn, error)
 			return result.conn, result.err
 		case address := <-slow:
 			slowAddresses = append(slowAddresses, address)
-			start(c.spareConfig(slowAddresses), spares)
+			start(spareConfig(config, slowAddresses), spares)
 		case result := <-spares:
 			if result.err == nil || loginRefused(result.err) {
 				return result.conn, result.err
 			}
 			retry = time.After(spareBackoff)
 		case <-retry:
-			start(c.spareConfig(slowAddresses), spares)
+			start(spareConfig(config, slowAddresses), spares)
 		}
 	}
 }
 
 // spareConfig returns the configuration of an attempt that skips slowAddresses. One of those may be the primary, so the
 // attempt accepts a standby only if target_session_attrs asks for one.
-func (c *postgresConnector) spareConfig(slowAddresses []string) pgx.ConnConfig {
-	config := c.config
-	config.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
-		if slices.Contains(slowAddresses, address) {
-			return nil, errors.New("the server has not responded yet")
-		}
-		return c.config.DialFunc(ctx, network, address)
-	}
+func spareConfig(config pgx.ConnConfig, slowAddresses []string) pgx.ConnConfig {
+	config = withoutAddresses(config, slowAddresses)
 	if config.ValidateConnect == nil {
 		config.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsPrimary
+	}
+	return config
+}
+
+// withoutAddresses returns a configuration that skips some addresses, which another attempt has tried.
+func withoutAddresses(config pgx.ConnConfig, addresses []string) pgx.ConnConfig {
+	dial := config.DialFunc
+	config.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
+		if slices.Contains(addresses, address) {
+			return nil, errors.New("another attempt has tried this address")
+		}
+		return dial(ctx, network, address)
 	}
 	return config
 }

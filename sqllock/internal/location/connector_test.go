@@ -26,7 +26,15 @@ type modelServer struct {
 	badPassword bool
 }
 
-func (s modelServer) serve(ctx context.Context, conn net.Conn, name string, age time.Duration) {
+var (
+	live    = modelServer{}
+	slow    = modelServer{greeting: 31 * time.Second}
+	paused  = modelServer{greeting: forever}
+	down    = modelServer{downFor: forever}
+	standby = modelServer{standbyFor: forever}
+)
+
+func (s modelServer) serve(ctx context.Context, conn net.Conn, name string, started time.Time) {
 	defer conn.Close()
 	wire := pgproto3.NewBackend(conn, conn)
 	wire.ReceiveStartupMessage()
@@ -38,27 +46,31 @@ func (s modelServer) serve(ctx context.Context, conn net.Conn, name string, age 
 		wire.Flush()
 		return
 	}
-	inRecovery := "f"
-	if age < s.standbyFor {
-		inRecovery = "t"
-	}
 	wire.Send(&pgproto3.AuthenticationOk{})
 	wire.Send(&pgproto3.ParameterStatus{Name: "name", Value: name})
 	for {
 		wire.Send(&pgproto3.ReadyForQuery{TxStatus: 'I'})
 		wire.Flush()
 		message, _ := wire.Receive() // A connection that stays open blocks here, which fails the test.
-		if _, ok := message.(*pgproto3.Query); !ok {
+		query, ok := message.(*pgproto3.Query)
+		if !ok {
 			return
 		}
+		answer, ofStandby := "f", "t"
+		if strings.Contains(query.String, "transaction_read_only") {
+			answer, ofStandby = "off", "on"
+		}
+		if time.Since(started) < s.standbyFor {
+			answer = ofStandby
+		}
 		wire.Send(&pgproto3.RowDescription{Fields: make([]pgproto3.FieldDescription, 1)})
-		wire.Send(&pgproto3.DataRow{Values: [][]byte{[]byte(inRecovery)}})
+		wire.Send(&pgproto3.DataRow{Values: [][]byte{[]byte(answer)}})
 		wire.Send(&pgproto3.CommandComplete{})
 	}
 }
 
 // connectToModels returns the name of the server that a connection reaches, or its error. The servers are named a, b and c.
-func connectToModels(t *testing.T, servers []modelServer, params string) string {
+func connectToModels(t *testing.T, servers []modelServer, params string, p *Preference) string {
 	t.Setenv("PGSSLMODE", "disable")
 	config, err := pgx.ParseConfig("postgres://user@name/db?" + strings.TrimPrefix(params, "&"))
 	if err != nil {
@@ -80,12 +92,12 @@ func connectToModels(t *testing.T, servers []modelServer, params string) string 
 			return nil, syscall.ECONNREFUSED
 		}
 		near, far := net.Pipe()
-		go server.serve(t.Context(), far, address[:1], time.Since(began))
+		go server.serve(t.Context(), far, address[:1], began)
 		return near, nil
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 150*time.Second)
 	defer cancel()
-	conn, err := (&postgresConnector{config: *config}).Connect(ctx)
+	conn, err := (&postgresConnector{preference: p, config: *config}).Connect(ctx)
 	if err != nil {
 		return err.Error()
 	}
@@ -94,13 +106,6 @@ func connectToModels(t *testing.T, servers []modelServer, params string) string 
 }
 
 func TestSlowAddressIsAwaitedAndDelaysNoOther(t *testing.T) {
-	var (
-		live    = modelServer{}
-		slow    = modelServer{greeting: 31 * time.Second}
-		paused  = modelServer{greeting: forever}
-		down    = modelServer{downFor: forever}
-		standby = modelServer{standbyFor: forever}
-	)
 	for _, c := range []struct {
 		name    string
 		servers []modelServer
@@ -132,7 +137,7 @@ func TestSlowAddressIsAwaitedAndDelaysNoOther(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				began := time.Now()
-				got := connectToModels(t, c.servers, c.params)
+				got := connectToModels(t, c.servers, c.params, new(Preference))
 				if took := time.Since(began); !strings.Contains(got, c.want) || took.Seconds() != c.seconds {
 					t.Errorf("got %q after %v, want %q after %vs", got, took, c.want, c.seconds)
 				}

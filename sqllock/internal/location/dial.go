@@ -29,19 +29,10 @@ const mysqlDialTimeout = 10 * time.Second
 // connect_timeout, or without a limit. Unless connect_timeout is set, limitDials also bounds the wait for a server that
 // is paused, whose kernel still accepts connections, and calls onSlow in a new goroutine when a server is slow.
 func limitDials(c *pgconn.Config, onSlow func(address string)) {
-	var several atomic.Bool
-	several.Store(slices.ContainsFunc(c.Fallbacks, func(f *pgconn.FallbackConfig) bool {
-		return f.Host != c.Host || f.Port != c.Port
-	}))
-	lookup, dial := c.LookupFunc, c.DialFunc
-	c.LookupFunc = func(ctx context.Context, host string) ([]string, error) {
-		addresses, err := lookup(ctx, host)
-		several.CompareAndSwap(false, len(addresses) > 1)
-		return addresses, err
-	}
+	hasSeveral, dial := watchAddresses(c), c.DialFunc
 	var dead sync.Map // addresses; with sslmode=prefer or allow, pgx dials each twice
 	c.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
-		if !several.Load() {
+		if !hasSeveral() {
 			return dial(ctx, network, address)
 		}
 		if _, isDead := dead.Load(address); isDead {
@@ -62,6 +53,22 @@ func limitDials(c *pgconn.Config, onSlow func(address string)) {
 			}),
 		}, nil
 	}
+}
+
+// watchAddresses returns a function that reports whether c has several addresses. Those of one name count once pgx has
+// looked it up.
+func watchAddresses(c *pgconn.Config) (hasSeveral func() bool) {
+	var several atomic.Bool
+	several.Store(slices.ContainsFunc(c.Fallbacks, func(f *pgconn.FallbackConfig) bool {
+		return f.Host != c.Host || f.Port != c.Port
+	}))
+	lookup := c.LookupFunc
+	c.LookupFunc = func(ctx context.Context, host string) ([]string, error) {
+		addresses, err := lookup(ctx, host)
+		several.CompareAndSwap(false, len(addresses) > 1)
+		return addresses, err
+	}
+	return several.Load
 }
 
 // greetedConn is a connection whose timers run until its first read returns.

@@ -26,6 +26,11 @@ const forms = "write postgres://user:password@host:5432/database, mysql://user:p
 // Open makes a pool, without any I/O. where names the server or the file. Errors never show the location, since it has
 // a password.
 func Open(location string, file File) (db *sql.DB, kind sqltx.Dialect, where string, err error) {
+	return OpenWith(location, file, new(Preference))
+}
+
+// OpenWith is [Open] for a pool whose new connections follow p.
+func OpenWith(location string, file File, p *Preference) (db *sql.DB, kind sqltx.Dialect, where string, err error) {
 	if path, ok := sqlitePath(location); ok {
 		db, where, err = openSQLite(path, file)
 		return db, sqltx.SQLite, where, err
@@ -37,7 +42,7 @@ func Open(location string, file File) (db *sql.DB, kind sqltx.Dialect, where str
 	switch u.Scheme {
 	case "postgres", "postgresql":
 		kind = sqltx.PostgreSQL
-		db, where, err = openPostgres(location, u)
+		db, where, err = openPostgres(location, u, p)
 	case "mysql", "mariadb":
 		kind = sqltx.MySQL
 		db, where, err = openMySQL(u)
@@ -91,13 +96,14 @@ func bad(cause error) error {
 	return fmt.Errorf("bad URL (%w): %s: %w", cause, forms, driver.ErrInvalid)
 }
 
-func openPostgres(location string, u *storeurl.URL) (*sql.DB, string, error) {
+func openPostgres(location string, u *storeurl.URL, p *Preference) (*sql.DB, string, error) {
 	c, err := postgresConfig(location, u)
 	if err != nil {
 		return nil, "", err
 	}
 	certificates := stdlib.OptionBeforeConnect(followCertificates(c, u.Params))
-	db := sql.OpenDB(&postgresConnector{config: *c, options: []stdlib.OptionOpenDB{certificates}})
+	p.applies = !choosesServer(c, u.Params)
+	db := sql.OpenDB(&postgresConnector{preference: p, config: *c, options: []stdlib.OptionOpenDB{certificates}})
 	return db, fmt.Sprintf("%s/%s", net.JoinHostPort(c.Host, fmt.Sprint(c.Port)), c.Database), nil
 }
 

@@ -3,6 +3,7 @@ package plain_test
 import (
 	"context"
 	"errors"
+	"sync"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
@@ -11,6 +12,7 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/fence/sqltx"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
+	"github.com/pawl-lock/pawl/sqllock"
 	"github.com/pawl-lock/pawl/sqllock/internal/roletest"
 	"github.com/pawl-lock/pawl/sqllock/sqltest"
 	"github.com/pawl-lock/pawl/sqllock/tables"
@@ -60,4 +62,42 @@ func TestPostgresCommitWithoutTheSynchronousStandbyIsUnknown(t *testing.T) {
 			t.Errorf("VIOLATION: %s returns %v for a commit that no standby has, want an unknown outcome", c.name, err)
 		}
 	}
+}
+
+func TestPostgresPrimaryIsFoundBehindAStandby(t *testing.T) {
+	t.Parallel()
+	layout := tables.Plain{Tokens: "tokens"}
+	onPool := func(url string, layout tables.Layout) *tables.Driver {
+		pool, err := sqllock.OpenDB(url)
+		if err != nil {
+			t.Fatal(err)
+		}
+		d := tables.New(pool, sqltx.PostgreSQL, layout)
+		t.Cleanup(func() {
+			d.Close()
+			pool.Close()
+		})
+		return d
+	}
+	// Open needs the table of the locks. Its driver then creates that of the tokens.
+	create := func(url string) {
+		if err := onPool(url+"&target_session_attrs=read-write", tables.Plain{}).CreateSchema(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		var d *tables.Driver
+		testkit.Retry(t, testkit.Timeout, "the standby has the table", func() (err error) {
+			d, err = tables.Open(t.Context(), url, layout)
+			return err
+		})
+		defer d.Close()
+		if err := d.CreateSchema(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	var created sync.Once
+	open := func(url string) driver.Driver {
+		created.Do(func() { create(url) })
+		return rowtest.Open(t, url, layout)
+	}
+	roletest.SeveralHosts(t, open, func(url string) driver.Driver { return onPool(url, layout) })
 }

@@ -1,0 +1,88 @@
+package server_test
+
+import (
+	"context"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
+	"github.com/pawl-lock/pawl/sqllock"
+	"github.com/pawl-lock/pawl/sqllock/internal/roletest"
+	"github.com/pawl-lock/pawl/sqllock/sqltest"
+)
+
+// anyPostgres opens drivers for any URL or pool.
+var anyPostgres = product{new(sqltest.Server), sqllock.PostgreSQL, "pawl_lock"}
+
+func TestPostgresPrimaryIsFoundBehindAStandby(t *testing.T) {
+	t.Parallel()
+	roletest.SeveralHosts(t, anyPostgres.opener(t), func(url string) driver.Driver {
+		db, err := sqllock.OpenDB(url)
+		check(t, err)
+		t.Cleanup(func() { db.Close() })
+		return anyPostgres.on(t, db, nil)
+	})
+}
+
+func TestPostgresStandbyBeforeItsPrimary(t *testing.T) {
+	t.Parallel()
+	pair := roletest.StartPair(t)
+	open := anyPostgres.opener(t)
+	mustAcquire(t, open(pair.Primary.URL), "held", time.Hour)
+	dead := open(pair.Primary.URL)
+	mustWait(t, dead, "held", time.Hour)
+	dead.Close()
+	_, err := pair.Primary.DB().Exec("DELETE FROM pawl_lock_process")
+	check(t, err)
+	pair.AwaitStandby()
+	openExisting := func(url string) *sqllock.Driver {
+		d, err := sqllock.OpenExisting(url, nil)
+		check(t, err)
+		t.Cleanup(func() { d.Close() })
+		return d
+	}
+
+	t.Run("ExamineFindsThePrimary", func(t *testing.T) {
+		for _, isolation := range []string{"", "&default_transaction_isolation=serializable"} {
+			all := examine(t, openExisting(pair.StandbyFirst()+isolation))
+			all.want(t, "role", driver.Fine, "primary")
+			all.want(t, "waiting", driver.Fine, "notified")
+		}
+		examine(t, openExisting(pair.StandbyFirst()+"&target_session_attrs=any")).want(t, "role", driver.Failure, "standby")
+		examine(t, openExisting(pair.Standby.URL)).want(t, "role", driver.Failure, "standby")
+	})
+
+	t.Run("ExamineReportsTheStandbyIfThePrimaryIsSilent", func(t *testing.T) {
+		silent := testkit.StartProxy(t, pair.Primary.Addr)
+		silent.Block(testkit.Up, true)
+		d := openExisting(strings.Replace(pair.StandbyFirst(), pair.Primary.Addr, silent.Addr, 1))
+		all := make(findings)
+		for _, f := range d.Examine(within(t, 4*time.Second), time.Minute) {
+			all[f.Check] = f
+		}
+		all.want(t, "role", driver.Failure, "standby")
+	})
+
+	// The watched row has a dead waiter, which a poll on the primary would remove.
+	t.Run("WatchStaysOnTheStandby", func(t *testing.T) {
+		primary := testkit.StartProxy(t, pair.Primary.Addr)
+		primary.Watch(nil, func(*testkit.Link, testkit.Direction, []byte) testkit.Action {
+			t.Error("a driver that only watches has connected to the second host")
+			return testkit.Cut
+		})
+		d := openExisting(strings.Replace(pair.StandbyFirst(), pair.Primary.Addr, primary.Addr, 1))
+		defer d.Close()
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+		defer cancel()
+		_, err := d.Watch(ctx, "held")
+		check(t, err)
+		<-ctx.Done()
+	})
+
+	t.Run("SerializableStandbyIsLeft", func(t *testing.T) {
+		d := openExisting(pair.StandbyFirst() + "&default_transaction_isolation=serializable")
+		eventually(t, "a request reaches the primary", func() bool { return try(t, d, "free") == nil })
+	})
+}
