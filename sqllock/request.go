@@ -202,6 +202,9 @@ func (d *Driver) do(ctx context.Context, what string, timeout time.Duration, r *
 	sent := time.Now()
 	res, answer := d.send(ctx, timeout, r)
 	d.pacer.Record(ctx, sent, res.err)
+	if res.outcome == applied { // It may have needed no read. No later read may come from a connection to a replica.
+		d.role.SawPrimary()
+	}
 	return d.response(what, res, answer)
 }
 

@@ -159,3 +159,25 @@ func testReadOnlyServerRefusesWrites(t *testing.T, s product) {
 func testCallersShareConnectionsToAReadOnlyServer(t *testing.T, s product) {
 	roletest.Refusals(t, s.Server, s.opener(t))
 }
+
+// A connection to the replica is in use while the driver moves to the primary, and then returns to the pool.
+func testNoReplicaAnswersAfterAWrite(t *testing.T, s product) {
+	server := roletest.Start(t, s.Server, roletest.Spellings(s.Server)[0])
+	d := s.on(t, server.DB, nil)
+	inspect := func() {
+		_, err := d.Inspect(within(t, soon), "x")
+		check(t, err)
+	}
+	server.Demote()
+	inspect()
+	fill(t, server.DB, 1, func() {
+		server.FailOver()
+		check(t, try(t, d, "x"))
+		eventually(t, "the write's connection is idle", func() bool { return server.DB.Stats().InUse == 1 })
+	})
+	before := server.Links.Load()
+	inspect()
+	if server.Links.Load() == before {
+		t.Error("the replica has answered")
+	}
+}

@@ -53,6 +53,13 @@ func (t *Tracker) Observe(readOnly bool, sent time.Time) Action {
 	return Keep
 }
 
+// SawPrimary records that a primary has accepted a write. The next read from a read-only server replaces all connections.
+func (t *Tracker) SawPrimary() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.replaced = time.Time{}
+}
+
 // Replaced records that the idle connections were closed. Later reads are accepted even from a read-only server.
 func (t *Tracker) Replaced() {
 	t.mu.Lock()
