@@ -9,9 +9,9 @@
 //
 //   - Mutual exclusion among all clients with the same tables and [Options], for as long as a hold is renewed within
 //     its TTL.
-//   - Every write is one autocommit statement. No transaction or row lock spans a round trip, so isolation levels and
-//     poolers do not matter, and a host that vanishes blocks nobody beyond its TTL. If PostgreSQL has received only
-//     part of that host's last request, a blocked client with the same database role ends the session.
+//   - Every write is one autocommit statement. No transaction or row lock spans a round trip, so locks are exclusive
+//     at any isolation level and behind any pooler, and a host that vanishes blocks nobody beyond its TTL. If PostgreSQL
+//     has received only part of that host's last request, a blocked client with the same database role ends the session.
 //   - A free name takes one statement to acquire and one to release. One that the client has just seen in use may take
 //     two to acquire.
 //   - Only the server's clock decides expiry. Client clocks and session time zones do not.
@@ -25,6 +25,7 @@
 //
 //   - If the server's clock is set forward, holds expire early and two holders may overlap.
 //   - A failover to a replica that lags loses locks and tokens.
+//   - Above PostgreSQL's default isolation level, a distant process can time out on a busy name, or lose its lease.
 //   - A process that is paused for longer than its TTL does not know that it has lost its hold. Only a fencing token
 //     protects against that: see [github.com/pawl-lock/pawl/fence.Do].
 //

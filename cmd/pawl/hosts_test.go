@@ -30,7 +30,7 @@ func TestCommandsFindThePrimaryAfterASwitchover(t *testing.T) {
 	own, shared := onURL(t, url), onURL(t, url+"&layout=shedlock")
 	var holders []*proc
 	for _, s := range []*sandbox{own, shared} {
-		holder, _ := s.hold("echo $$ >held; until [ -e finish ]; do sleep 0.1; done", "--ttl", "2m")
+		holder, _ := s.hold("echo $$ >pid; mv pid held; until [ -e finish ]; do sleep 0.1; done", "--ttl", "2m")
 		holders = append(holders, holder)
 	}
 
