@@ -7,8 +7,8 @@ keys.maxFields = 16
 -- expire sets a key's TTL in ms. Unless that only lengthens a TTL, it must be the script's last use of the key: if the
 -- clock is set back during the script, Redis 7.0 and earlier find the key expired at the next command.
 function keys.expire(key, ttl)
-  redis.call('PEXPIRE', key, decimal(ttl))
-  script.replicated = false
+  local written = redis.call('PEXPIRE', key, decimal(ttl)) == 1
+  if written then script.replicated = false end
   script.primary = true
 end
 
