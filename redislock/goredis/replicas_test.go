@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -142,6 +143,48 @@ func tryRequest(t *testing.T, d driver.Driver, r driver.Request) error {
 		_, err = place.Try(t.Context(), 1)
 	}
 	return err
+}
+
+// While the only replica is paused, many callers keep their scripts in flight for a second each.
+func TestStalledReplicaStopsOnlyAcquisitions(t *testing.T) {
+	eachWay(t, func(t *testing.T, open opener) {
+		s := redistest.Start(t)
+		replica := replicaOf(t, s)
+		defer replica.Cont()
+		locks := locksOver(t, open(t, s.Addr, &redislock.Options{Replicas: 1})).With(pawl.Options{TTL: ttl})
+		kept, released := locktest.Lock(t, locks, "kept"), locktest.Lock(t, locks, "released")
+
+		replica.Stop()
+		ctx, stop := context.WithCancel(t.Context())
+		var callers sync.WaitGroup
+		var failures atomic.Int32
+		const n = 256
+		for i := range n {
+			callers.Go(func() {
+				for ctx.Err() == nil {
+					if _, err := locks.Mutex(fmt.Sprint("order:", i)).TryLock(ctx); err == nil {
+						t.Error("VIOLATION: a grant that no replica has")
+						return
+					}
+					failures.Add(1)
+				}
+			})
+		}
+		testkit.Eventually(t, "a failure for each caller", func() bool { return failures.Load() >= n || t.Failed() })
+		if err := released.Unlock(); err != nil {
+			t.Errorf("Unlock: %v", err)
+		}
+		stop()
+		callers.Wait()
+
+		replica.Cont()
+		testkit.Eventually(t, "the release of each unconfirmed hold", func() bool {
+			return !strings.Contains(s.Do("KEYS", "pawl:{order:*}"), "order:")
+		})
+		if err := kept.Unlock(); err != nil {
+			t.Errorf("Unlock after the replica has resumed: %v", err)
+		}
+	})
 }
 
 // WAIT counts only the writes of its own connection. A request that finds its work done by an earlier one must still

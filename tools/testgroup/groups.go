@@ -75,6 +75,8 @@ var groups = map[string][]step{
 		// Redis 7.2.4 differs in how it formats the numbers of scripts.
 		{env: redisServer + "redis-7.2/bin/redis-server", packages: "./redislock",
 			run: "TestRoundNumbers TestDamagedCounter.* TestDocumentedACL Test.*OnTheWire"},
+		// From that version on, WAIT counts only the writes of its own connection.
+		{env: redisServer + "redis-7.2/bin/redis-server", packages: redisClients, run: redisWaits},
 		{env: redisServer + "redis-8/bin/redis-server", packages: redisClients, run: redisScripts + redisCluster},
 		{env: redisServer + "valkey/bin/valkey-server", packages: redisClients, run: redisScripts + redisCluster},
 		{packages: "./redislock/integration/conda"},
@@ -143,13 +145,14 @@ const (
 	sqlGuards   = "./test/fence ./test/record"
 
 	redisServer  = "REDIS_SERVER=$PAWL_SERVERS/"
-	redisClients = "./redislock ./redislock/goredis"
+	redisClients = "./redislock ./redislock/goredis ./redislock/internal/server"
+	redisWaits   = "TestMerged.* Test.*WaitsForReplicas TestStalledReplica.* "
 	// What depends on the version of Redis: the scripts, and the wording of errors.
 	redisScripts = `TestConformance TestConformanceRedisson TestDenied.* TestDocumentedACL TestFullServerRenews.*
 		TestFlushedScripts.* TestBusyServer.* TestForeignKeysSurvive TestUnknownEntriesAreNotFree
 		TestDescriptionBelongsToItsLock TestRenewalsAreBatched TestOpen TestTransientRefusals TestExclusionAt.*
 		TestExclusionWith.* TestExclusionBehind.* TestPermanentErrorsEndLockAtOnce TestServiceWithoutAdminCommands
 		TestLocksFollowAnAddress.* TestStale.* TestRefusedWaitLeavesNoHold TestResentReleaseReportsNoLoss
-		TestRequestWithoutAWriteWaitsForReplicas TestExamine.* `
+		TestExamine.* ` + redisWaits
 	redisCluster = "TestSlotsBehindOneAddress TestHoldsSurviveMigrationAndPlannedFailover TestDeadPrimaryWith.*"
 )

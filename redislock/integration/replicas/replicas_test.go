@@ -33,24 +33,12 @@ func pair(t testing.TB) (primary, replica *redistest.Server) {
 	return primary, replica
 }
 
-// oneByOne hides that the driver could take several names in one step: it does not with replicas.
-func oneByOne(d *redislock.Driver) driver.Driver {
-	return struct {
-		driver.Driver
-		driver.Attacher
-		driver.Inspector
-		driver.Raiser
-		driver.Watcher
-		driver.ResultStore
-	}{d, d, d, d, d, d}
-}
-
 func TestConformanceWithReplicas(t *testing.T) {
 	t.Parallel()
 	primary, _ := pair(t)
 	drivertest.Run(t, drivertest.Harness{
 		Open: func(t testing.TB) driver.Driver {
-			return oneByOne(locktest.Open(t, primary.URL, &redislock.Options{Replicas: 1}))
+			return locktest.Open(t, primary.URL, &redislock.Options{Replicas: 1})
 		},
 		Kinds:       testkit.AllKinds,
 		MinTTL:      3 * time.Second, // The replica has a tenth of it to confirm.

@@ -17,6 +17,8 @@ import (
 // This file lets requests for different names share one script, which about halves their processor time. A batch
 // collects the requests that would have to wait (Merging), or that are ready at the same moment (Gathering). It is sent
 // like any other request, and its response is split among them.
+//
+// Requests that wait for replicas share their WAIT too. Its result applies to each of them: see replicas.go.
 
 // maxMerged limits the requests in one script, which then keeps the server busy for a fraction of a millisecond.
 const maxMerged = 64
@@ -24,6 +26,8 @@ const maxMerged = 64
 // merger is the shortcut Merging. It combines requests that would have to wait anyway. Up to wire.MaxInFlight scripts
 // are in flight. Further requests collect in batches, and each response makes room for one batch. There is no timer.
 type merger struct {
+	leftFree int // of wire.MaxInFlight, for other requests
+
 	mu       sync.Mutex
 	inFlight int
 	waiting  []*batch
@@ -33,6 +37,7 @@ type merger struct {
 // batch is the requests that share a script.
 type batch struct {
 	server  *Server
+	merger  *merger
 	members []*pending    // guarded by merger.mu until sealed is set
 	sealed  bool          // it may have been sent; guarded by merger.mu
 	done    chan struct{} // closed when all members have their response and err
@@ -48,9 +53,18 @@ type pending struct {
 	abandoned bool // guarded by merger.mu
 }
 
+// mergerOf returns the merger for r. Requests with a WAIT have their own, so a batch never mixes the two kinds, and a
+// release does not queue behind scripts whose replicas have stalled.
+func (s *Server) mergerOf(r *Request) *merger {
+	if r.wait > 0 {
+		return &s.waitMerger
+	}
+	return &s.merger
+}
+
 // merge sends a request of a mergeable script, alone or in a batch.
 func (s *Server) merge(ctx context.Context, r *Request, deadline time.Time) (Response, error) {
-	m := &s.merger
+	m := s.mergerOf(r)
 	m.callers.Add(1)
 	defer m.callers.Add(-1)
 
@@ -75,13 +89,13 @@ func (s *Server) merge(ctx context.Context, r *Request, deadline time.Time) (Res
 // enqueue adds r to a batch. If the caller must gather that batch, it counts as in flight already. If p is nil, r counts
 // as in flight, and the caller must send it alone.
 func (s *Server) enqueue(r *Request, deadline time.Time) (p *pending, gathers bool) {
-	m := &s.merger
+	m := s.mergerOf(r)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if b := findBatch(m.gathering, r); b != nil {
 		return b.add(r, deadline), false
 	}
-	hasRoom := m.inFlight < wire.MaxInFlight
+	hasRoom := m.inFlight < wire.MaxInFlight-m.leftFree
 	gathers = hasRoom && s.Uses(Gathering) && m.worthYieldingLocked() && s.knownSingle()
 	// A request that has to wait joins a batch even if the findings are too old. The batch then waits for a probe.
 	waits := !hasRoom && s.topology.mode() == single
@@ -92,7 +106,7 @@ func (s *Server) enqueue(r *Request, deadline time.Time) (p *pending, gathers bo
 	if b := findBatch(m.waiting, r); b != nil {
 		return b.add(r, deadline), false
 	}
-	b := &batch{server: s, members: make([]*pending, 0, 16), done: make(chan struct{})}
+	b := &batch{server: s, merger: m, members: make([]*pending, 0, 16), done: make(chan struct{})}
 	if gathers {
 		m.inFlight++
 		m.gathering = append(m.gathering, b)
@@ -130,7 +144,7 @@ func (b *batch) sealLocked() {
 
 // awaitBatch waits for the response to p.
 func (s *Server) awaitBatch(ctx context.Context, p *pending) (Response, error) {
-	timer := time.NewTimer(time.Until(p.deadline))
+	timer := time.NewTimer(time.Until(p.deadline) + p.wait)
 	defer timer.Stop()
 	var cause error
 	select {
@@ -143,8 +157,9 @@ func (s *Server) awaitBatch(ctx context.Context, p *pending) (Response, error) {
 	case <-timer.C:
 		cause = errTimeout
 	}
-	s.merger.mu.Lock()
-	defer s.merger.mu.Unlock()
+	m := p.batch.merger
+	m.mu.Lock()
+	defer m.mu.Unlock()
 	p.abandoned = true
 	if !p.batch.sealed {
 		return Response{}, notSent(cause)
@@ -165,7 +180,7 @@ func RefusedTogether(err error) bool {
 // sendAlone sends a request that counts as in flight, and then makes room for a batch.
 func (s *Server) sendAlone(ctx context.Context, r *Request, deadline time.Time) (Response, error) {
 	defer func() {
-		b := s.merger.next()
+		b := s.mergerOf(r).next()
 		if b != nil {
 			s.run(b.run)
 		}
@@ -207,7 +222,7 @@ func (b *batch) run() {
 		for i, p := range b.members {
 			p.response, p.err = s.split(response, err, i, len(b.members))
 		}
-		next := s.merger.next() // first, so that the members find room for their next requests
+		next := b.merger.next() // first, so that the members find room for their next requests
 		close(b.done)
 		b = next
 	}
@@ -271,7 +286,7 @@ func (s *Server) sendOne(ctx context.Context, r *Request, deadline time.Time) (R
 }
 
 // combine returns the request that a mergeable script takes for these, and their latest deadline. Server.command adds
-// their number to its arguments.
+// their number to its arguments. It has the longest of their WAITs, so that a caller in a hurry fails no other.
 func combine(members []*pending) (all Request, deadline time.Time) {
 	first := members[0]
 	own, n := first.Script.perRequest, len(members)
@@ -282,6 +297,7 @@ func combine(members []*pending) (all Request, deadline time.Time) {
 	for _, p := range members {
 		all.Keys = append(all.Keys, p.Keys...)
 		all.Args = append(all.Args, p.Args[:own]...)
+		all.wait = max(all.wait, p.wait)
 		if p.deadline.After(deadline) {
 			deadline = p.deadline
 		}

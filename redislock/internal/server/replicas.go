@@ -13,6 +13,13 @@ import (
 
 // This file implements Options.Replicas. A request and its WAIT must use the same connection, so they are sent as a
 // pipeline, for which the Server follows the redirects of a cluster itself.
+//
+// One WAIT serves all requests of a merged script, since replicas receive a script's writes together. But it counts
+// only if its connection has written: lua/lib/replicas.lua sees to that.
+
+// leftFreeByWaits is how many of a pool's wire.MaxInFlight requests are not taken by merged scripts with a WAIT. While
+// the replicas stall, each such script keeps its connection for up to a second. Releases and renewals use the rest.
+const leftFreeByWaits = 4
 
 // ReplicationError says that a request was applied, but that too few replicas confirmed it. It comes with the response.
 type ReplicationError struct {

@@ -58,10 +58,11 @@ func (s *Server) Do(ctx context.Context, r Request) (Response, error) {
 			return Response{}, err
 		}
 	}
-	switch {
-	case r.Replicate && s.opts.Replicas > 0:
+	if r.Replicate && s.opts.Replicas > 0 {
 		s.checkIdlePipeline(ctx, &r, deadline)
-	case r.Script.mergeable() && s.Uses(Merging):
+		r.wait = waitTimeout(ctx, r.Timeout)
+	}
+	if r.Script.mergeable() && s.Uses(Merging) {
 		return s.merge(ctx, &r, deadline)
 	}
 	return s.sendOne(ctx, &r, deadline)
@@ -73,7 +74,6 @@ type exchange struct {
 	id       string        // the same in all attempts; a script's reply begins with it
 	deadline time.Time     // of all attempts, not counting wait
 	timeout  time.Duration // of the next attempt, not counting wait
-	wait     time.Duration // the timeout of its WAIT; 0: it has none
 	mode     mode          // of the latest attempt
 	lost     error         // of the first attempt that was lost; nil: none was
 
@@ -90,9 +90,6 @@ type exchange struct {
 // send sends r until it has a response, a retry is of no use, or the deadline has passed.
 func (s *Server) send(ctx context.Context, r *Request, deadline time.Time) (Response, error) {
 	x := exchange{Request: *r, id: s.newRequestID(), deadline: deadline, timeout: s.latency.timeout(r.Priority), eval: r.eval}
-	if r.Replicate && s.opts.Replicas > 0 {
-		x.wait = waitTimeout(ctx, r.Timeout)
-	}
 	hasReceipt := r.Script != nil && r.Script.receipt
 	if hasReceipt {
 		x.lane = s.acquireLane()

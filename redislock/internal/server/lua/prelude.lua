@@ -8,7 +8,8 @@
 --   sharded     subscribers may be connected to another server, where they cannot be counted
 --   clock       the key with the highest token of all names, if the script may use it
 --   receipt     the key that records what a release did
---   replicated  a WAIT follows; a body clears it if it has set a TTL, or if its result needs no confirmation
+--   replicated  a WAIT follows, which needs a write: see lib/replicas.lua; a body may clear it after one
+--   refused     set by a body that refuses a lock
 --   primary     the server is known to be a primary; a body may set it after a write, which saves the epilogue's check
 --   keyType     the type of KEYS[1]; a body that knows it may set it, which saves that check a command
 --   mustWrite   set by a body that changes what it finds: its "not found" counts only if the server accepts writes

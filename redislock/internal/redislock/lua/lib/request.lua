@@ -56,18 +56,28 @@ function request.release(id, token, at)
     names = {unpack(ARGV, at + 8)}}
 end
 
+-- serve returns f(i). It does for that request what the epilogue does for one that comes alone: a refusal of another
+-- request must not keep a WAIT from counting this one.
+local function serve(f, i, n)
+  script.refused = false
+  local result = f(i)
+  if script.replicated then import('replicas').touch(i, n) end
+  return result
+end
+
 -- each fills in the missing results of n merged requests by calling f(i). The error of one stops no other, and is the
 -- result {"error", text}. It is never a Redis error inside an array, where go-redis would stop reading.
 function request.each(results, n, f)
   if n == 1 then return {(f(1))} end
   for i = 1, n do
     if not results[i] then
-      local ok, result = pcall(f, i)
+      local ok, result = pcall(serve, f, i, n)
       local text = not ok and (type(result) == 'table' and result.err or result)
-      if text and string.find(text, 'READONLY', 1, true) then f(i) end -- fail the script, so that clients reconnect
+      if text and string.find(text, 'READONLY', 1, true) then serve(f, i, n) end -- fail the script, so that clients reconnect
       results[i] = text and {'error', text} or result
     end
   end
+  script.replicated = false -- by serve, or by the fast path, each request has the write that it needs
   return results
 end
 
