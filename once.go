@@ -180,10 +180,16 @@ func (c *core) storedResultOf(ctx context.Context, name string) (*Result, error)
 		return nil, nil
 	}
 	r, err := store.Result(ctx, name)
+	// A quorum that waits for a silent member has its response only when ctx ends. So the end of ctx is no failure.
+	interrupted := ctx.Err() != nil && errors.Is(err, context.Cause(ctx))
 	switch {
 	case err == nil:
 		return &Result{ID: r.Version, Value: r.Value, Remaining: r.Remaining}, nil
-	case ctx.Err() == nil && driverkit.IsAny(err, ErrNotHeld, errors.ErrUnsupported, ErrInvalid): // no Once can have the name
+	case interrupted: // The cause may match any error.
+		return nil, err
+	case errors.Is(err, ErrNotHeld):
+		return nil, nil
+	case driverkit.IsAny(err, errors.ErrUnsupported, ErrInvalid): // No Once can have the name.
 		return nil, nil
 	}
 	return nil, err

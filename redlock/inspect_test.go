@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/task"
@@ -152,6 +153,29 @@ func TestMembersStopListingAfterListHasReturned(t *testing.T) {
 		time.Sleep(4 * time.Second)
 		if n := running.Load(); n != 0 {
 			t.Errorf("%d members are still listing", n)
+		}
+	})
+}
+
+// silentReader is a member that does not respond to a read of a result either.
+type silentReader struct{ *wire }
+
+func (silentReader) Result(ctx context.Context, _ string) (driver.Result, error) {
+	<-ctx.Done()
+	return driver.Result{}, errCut
+}
+
+// This is the readiness check of docs/production.md. Its deadline is shorter than the timeout of a member.
+func TestInspectOfAFreeNameSucceedsWhileAMemberHangs(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		wires := backends(3).wires()
+		wires[0].set(silent)
+		locks := pawl.New(redlock.New([]driver.Driver{silentReader{wires[0]}, wires[1], wires[2]}, nil))
+		defer locks.Close()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if _, err := locks.Inspect(ctx, "ready"); err != nil {
+			t.Error(err)
 		}
 	})
 }
