@@ -113,6 +113,10 @@ func TestOpenRefuses(t *testing.T) {
 		{"redis://:" + secretURL + "@" + s.Addr + "?protocol=4", "protocol"},
 		{"redis://:" + secretURL + "@" + s.Addr + "?skip_verify=true", "rediss://"},
 		{"redis://:" + secretURL + "@" + s.Addr + "/1?db=2", "two databases"},
+		{"redis://:" + secretURL + "@" + s.Addr + "?replicas=all", "how many replicas"},
+		{"redis://:" + secretURL + "@" + s.Addr + "?replicas=-1", "how many replicas"},
+		{"redis://:" + secretURL + "@" + s.Addr + "?replicas=1001", "how many replicas"},
+		{"redis://:" + secretURL + "@" + s.Addr + "?replicas=", "how many replicas"},
 		{"redis+cluster://" + s.Addr + "?db=2", "one database"},
 		{"rediss://:" + secretURL + "@" + mute, "does it speak TLS"},
 		{"unix://:" + secretURL + "@/no/such/socket", "no such file"},
@@ -176,6 +180,14 @@ func TestOpenOverTLS(t *testing.T) {
 	_, err := redislock.Open(t.Context(), "rediss://127.0.0.1:"+port, nil)
 	if !errors.Is(err, driver.ErrDenied) || !strings.Contains(err.Error(), "certificate") {
 		t.Errorf("Open of a server with an unknown certificate: %v", err)
+	}
+	for _, url := range []string{"redis://127.0.0.1:" + port, "redis+cluster://127.0.0.1:" + port,
+		"redis+sentinel://127.0.0.1:" + port + "/mymaster"} {
+		_, err = redislock.Open(t.Context(), url, nil)
+		// A server that is restarting closes connections too, so the error is not permanent.
+		if !errors.Is(err, pawl.ErrUnavailable) || !strings.Contains(err.Error(), "rediss") {
+			t.Errorf("Open of %s: %v", url, err)
+		}
 	}
 	for _, query := range []string{"ca=" + certFile, "ssl_ca_certs=" + certFile, "skip_verify=true", "ssl_cert_reqs=none"} {
 		newContender(t, locktest.Open(t, "valkeys://127.0.0.1:"+port+"?"+query, nil), driver.Exclusive, "orders").get().release()

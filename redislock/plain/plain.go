@@ -66,7 +66,7 @@ func New(client rueidis.Client, opts *Options) *Driver {
 }
 
 // Open connects to a server and makes a driver that owns the connection. It takes the URLs of redislock.Open, which may
-// say layout=plain.
+// say layout=plain, but cannot have the parameter replicas.
 func Open(ctx context.Context, rawURL string, opts *Options) (*Driver, error) {
 	t, err := dial.Read(rawURL)
 	if err != nil {
@@ -74,6 +74,9 @@ func Open(ctx context.Context, rawURL string, opts *Options) (*Driver, error) {
 	}
 	if t.Layout != "" && t.Layout != "plain" {
 		return nil, server.Invalid("the URL names another layout than plain, which package redislock opens")
+	}
+	if t.HasReplicas {
+		return nil, server.Invalid("plain keys take no parameter replicas: remove it, or use another layout")
 	}
 	return impl.Open(ctx, t.Open, opts)
 }

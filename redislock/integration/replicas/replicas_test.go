@@ -15,6 +15,7 @@ import (
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/redislock"
 	"github.com/pawl-lock/pawl/redislock/internal/locktest"
+	"github.com/pawl-lock/pawl/redislock/plain"
 	"github.com/pawl-lock/pawl/redislock/redistest"
 )
 
@@ -73,6 +74,48 @@ func TestReplicas(t *testing.T) {
 		}
 	case <-time.After(30 * time.Second):
 		t.Errorf("%sa lease that no replica knows was renewed", testkit.ViolationIf(lease.Err() == nil))
+	}
+}
+
+func TestLargerOfURLAndOptionsCounts(t *testing.T) {
+	t.Parallel()
+	primary, _ := pair(t)
+	for _, c := range []struct {
+		query   string
+		option  int
+		granted bool
+	}{
+		{"replicas=1", 0, true}, {"replicas=0", 1, true},
+		{"replicas=2", 0, false}, {"replicas=2", 1, false}, {"replicas=1", 2, false}, {"replicas=0", 2, false},
+		{"replicas=2&layout=redisson", 0, false},
+	} {
+		opts := &redislock.Options{Replicas: c.option}
+		locks := pawl.New(locktest.Open(t, primary.URL+"?"+c.query, opts))
+		lease, err := locks.Mutex("orders").TryLock(t.Context())
+		if err == nil {
+			lease.Unlock()
+		}
+		unconfirmed := err != nil && strings.Contains(err.Error(), "only 1 of 2 replicas")
+		if c.granted && err != nil || !c.granted && !unconfirmed {
+			t.Errorf("%s%s with the option %d: %v", testkit.ViolationIf(err == nil), c.query, c.option, err)
+		}
+		if opts.Replicas != c.option {
+			t.Error("Open has changed its caller's options")
+		}
+	}
+	if _, err := redislock.Open(t.Context(), primary.URL+"?replicas=1", &redislock.Options{Replicas: -1}); !errors.Is(err, driver.ErrInvalid) {
+		t.Errorf("a negative option: %v", err)
+	}
+}
+
+func TestPlainKeysRefuseReplicas(t *testing.T) {
+	t.Parallel()
+	s := redistest.Start(t)
+	for _, query := range []string{"?replicas=1", "?layout=plain&replicas=0"} {
+		_, err := plain.Open(t.Context(), s.URL+query, nil)
+		if !errors.Is(err, driver.ErrInvalid) || !strings.Contains(err.Error(), "no parameter replicas") {
+			t.Errorf("%s: %v", query, err)
+		}
 	}
 }
 

@@ -14,7 +14,7 @@ import (
 	"github.com/pawl-lock/pawl/internal/drivers/storeurl"
 )
 
-const knownParams = "layout, db, ca, cert, key, and the usual parameters of go-redis and redis-py"
+const knownParams = "layout, replicas, db, ca, cert, key, and the usual parameters of go-redis and redis-py"
 
 // Parameters of go-redis and redis-py that tune pools, retries and reads from replicas. pawl decides those itself, so
 // it checks their values and does not use them.

@@ -90,7 +90,7 @@ func ownPrefixOf(o Options, name LayoutName) string {
 // checkOptions returns what is wrong with o, or nil.
 func checkOptions(o Options, name LayoutName) error {
 	switch {
-	case o.Replicas < 0 || o.Replicas > 1000:
+	case o.Replicas < 0 || o.Replicas > server.MaxReplicas:
 		return invalid("Options.Replicas is %d", o.Replicas)
 	case len(o.Prefix) > 1024:
 		return invalid("Options.Prefix has %d bytes, at most 1024 are allowed", len(o.Prefix))

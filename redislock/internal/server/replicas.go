@@ -17,6 +17,9 @@ import (
 // One WAIT serves all requests of a merged script, since replicas receive a script's writes together. But it counts
 // only if its connection has written: lua/lib/replicas.lua sees to that.
 
+// MaxReplicas is the largest Options.Replicas.
+const MaxReplicas = 1000
+
 // leftFreeByWaits is how many of a pool's wire.MaxInFlight requests are not taken by merged scripts with a WAIT. While
 // the replicas stall, each such script keeps its connection for up to a second. Releases and renewals use the rest.
 const leftFreeByWaits = 4

@@ -102,6 +102,8 @@ func TestIdentity(t *testing.T) {
 		{"redis://h:1/0", "redis://h:1/1", false},
 		{"redis://h:1", "redis://h:2", false},
 		{"redis://h:1?layout=plain", "redis://h:1", false},
+		{"redis://h:1?replicas=1", "redis://h:1", true},
+		{"redis+cluster://h:1?replicas=1&layout=redisson", "redis+cluster://h:1?layout=redisson&replicas=2", true},
 		{"redis+sentinel://h/p?sentinel_password=s3cret&db=2", "redis+sentinel://h/p?db=2", true},
 		{"file:locks", "file://" + dir + "/locks", true},
 		{"file:locks", "file:other", false},

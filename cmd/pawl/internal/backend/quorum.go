@@ -84,8 +84,10 @@ func members(raw string) (urls []string, maxTTL time.Duration, err error) {
 		return bad("the URL of the quorum cannot be read: %v", err)
 	}
 	scheme := "redis"
-	if u.Params.Has("layout") {
-		return bad("a quorum takes no parameter layout")
+	for _, name := range []string{"layout", "replicas"} {
+		if u.Params.Has(name) {
+			return bad("a quorum takes no parameter %s", name)
+		}
 	}
 	switch strings.ToLower(u.Take("tls")) {
 	case "", "false":

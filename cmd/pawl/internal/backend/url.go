@@ -191,6 +191,9 @@ func Identity(raw, prefix string) string {
 	maps.DeleteFunc(u.Params, func(name string, _ []string) bool {
 		return strings.Contains(name, "user") || strings.Contains(name, "pass")
 	})
+	if parsed.Kind == "redis" {
+		u.Params.Del("replicas") // It says how locks are confirmed, and not which ones.
+	}
 	if u.Scheme == "file" || u.Scheme == "sqlite" {
 		location, _, _ := strings.Cut(parsed.Text, "?")
 		if dir, err := absDirectory(location); err == nil {

@@ -32,6 +32,8 @@ var rewordings = [][2]string{
 	{"the package documentation of redislock has the ACL", aclAdvice},
 	{"host[:port],host[:port], or use a cluster client", "host[:port],host[:port]"},
 	{"waiters poll, which is slower. Set Options.NoMessages to accept that", "waiters poll, which is slower"},
+	{"(Options.Replicas)", "(replicas in the URL)"},
+	{"set Options.Replicas to 1, or replicas=1 in the URL", "set replicas=1 in the URL"},
 	{"use layout=plain (package plain)", "use layout=plain"},
 	{"tokens without Options.Fenced", "this layout has no fencing tokens"},
 	{"is longer than Options.MaxTTL", "is longer than max_ttl in the URL"},
