@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/redislock/internal/locktest"
+	"github.com/pawl-lock/pawl/redislock/plain"
 	"github.com/pawl-lock/pawl/redislock/redistest"
 )
 
@@ -84,4 +86,66 @@ func TestExamineFindsRefusedWrites(t *testing.T) {
 	wantCause("cannot save")
 	s.Do("CONFIG", "SET", "stop-writes-on-bgsave-error", "no")
 	wantCause("")
+}
+
+// finding returns what Examine finds in a check.
+func finding(t *testing.T, d driver.Examiner, check string) driver.Finding {
+	t.Helper()
+	found := d.Examine(t.Context(), time.Minute)
+	i := slices.IndexFunc(found, func(f driver.Finding) bool { return f.Check == check })
+	if i < 0 {
+		t.Fatalf("there is no check %q in %v", check, found)
+	}
+	return found[i]
+}
+
+// The documented ACL has no CONFIG GET.
+func TestExamineDoesNotGuessSettings(t *testing.T) {
+	t.Parallel()
+	s := redistest.Start(t, "--appendonly", "yes", "--appendfsync", "no")
+	s.Do(append([]string{"ACL", "SETUSER", "worker", "on", ">secret"}, redistest.DocumentedACL(t, "doc.go")...)...)
+	f := finding(t, locktest.Open(t, "redis://worker:secret@"+s.Addr, nil), "persistence")
+	if f.Level != driver.Fine || !strings.Contains(f.Why, "not checked: appendfsync") {
+		t.Errorf("got %+v", f)
+	}
+	s.Do("CONFIG", "SET", "appendonly", "no")
+	f = finding(t, locktest.Open(t, "redis://worker:secret@"+s.Addr, nil), "persistence")
+	if f.Level != driver.Warning || strings.Contains(f.Why, "snapshots") {
+		t.Errorf("the server keeps nothing on disk: %+v", f)
+	}
+}
+
+func TestExamineAdvisesReplicasWhereTheyHelp(t *testing.T) {
+	t.Parallel()
+	s := redistest.Start(t, "--repl-diskless-sync-delay", "0")
+	addReplica := func(n int) {
+		redistest.Start(t, "--replicaof", "127.0.0.1", strconv.Itoa(s.Port()))
+		testkit.Eventually(t, "a replica", func() bool { return strings.Count(s.Do("INFO", "replication"), "state=online") == n })
+	}
+	wantRemedy := func(d driver.Examiner, advice string) {
+		t.Helper()
+		f := finding(t, d, "replicas")
+		fencing, option, _ := strings.Cut(f.Remedy, "; ")
+		if f.Level != driver.Warning || !strings.Contains(fencing, "fencing") ||
+			!strings.Contains(option, advice) || advice == "" && option != "" {
+			t.Errorf("got %+v, want a warning that advises %q", f, advice)
+		}
+	}
+	addReplica(1)
+	wantRemedy(locktest.Open(t, s.URL, nil), "add a second replica, and set Options.Replicas to 1")
+	addReplica(2)
+	wantRemedy(locktest.Open(t, s.URL, nil), "this rarer, set Options.Replicas to 1")
+	wantRemedy(locktest.Open(t, s.URL+"?replicas=1", nil), "")
+	keys, err := plain.Open(t.Context(), s.URL, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer keys.Close()
+	wantRemedy(keys, "")
+
+	s.Do("ACL", "SETUSER", "default", "-wait")
+	if f := finding(t, locktest.Open(t, s.URL+"?replicas=1", nil), "writes"); f.Level != driver.Failure ||
+		!strings.Contains(f.Remedy, "WAIT") {
+		t.Errorf("without the privilege for WAIT: %+v", f)
+	}
 }

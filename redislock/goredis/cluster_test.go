@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -192,4 +193,23 @@ func TestForgottenConnectionsInACluster(t *testing.T) {
 		}
 		firstCalls(t, locks)
 	}
+}
+
+// A primary needs no replicas until it has slots. go-redis lists such a node, and rueidis does not.
+func TestExamineBesideAPrimaryWithoutSlots(t *testing.T) {
+	t.Parallel()
+	c := redistest.NewCluster(t, 1, true, 60_000)
+	added := locktest.AddPrimary(t, c, "--min-replicas-to-write", "1")
+	failures := func() string {
+		all := over(t, nodes(t, c), &redislock.Options{Replicas: 1}).Examine(t.Context(), 30*time.Second)
+		return fmt.Sprint(slices.DeleteFunc(all, func(f driver.Finding) bool { return f.Level != driver.Failure }))
+	}
+	if got := failures(); got != "[]" {
+		t.Errorf("the cluster grants every lock, but Examine finds %s", got)
+	}
+	added.Do("CONFIG", "SET", "min-replicas-to-write", "0")
+	c.Migrate(0, c.Primaries[0], added, nil)
+	testkit.Eventually(t, "a failure once it has a slot", func() bool {
+		return strings.Contains(failures(), "0 of the 1 replicas")
+	})
 }

@@ -82,8 +82,8 @@ func Open(ctx context.Context, connect server.Connector, opts *Options) (*Driver
 }
 
 func serverOptions(o *Options, clientErr error) server.Options {
-	return server.Options{ConfigErr: clientErr, Prefix: "pawl:", AnyVersion: true, NoMerging: o.NoMerging,
-		NoMessages: o.NoMessages, Logger: o.Logger}
+	return server.Options{ConfigErr: clientErr, Prefix: "pawl:", AnyVersion: true, NoWait: true,
+		NoMerging: o.NoMerging, NoMessages: o.NoMessages, Logger: o.Logger}
 }
 
 func newDriver(s *server.Server, o *Options) *Driver {

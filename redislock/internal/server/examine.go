@@ -31,14 +31,14 @@ func (s *Server) Examine(ctx context.Context, ttl time.Duration) []driver.Findin
 		l.Fail("cluster", "see CLUSTER INFO and CLUSTER NODES", "the nodes of the cluster cannot be found: %v", err)
 		return l
 	}
-	var responding []node
-	for _, do := range nodes {
-		err := examineScripts(&l, do)
+	var responding []primary
+	for _, p := range nodes {
+		err := examineScripts(&l, p.do)
 		if err != nil && !isFinal(err) && codeOf(err) == "" {
 			continue // There was no response. The other checks would only wait, and blame the user's privileges.
 		}
-		responding = append(responding, do)
-		s.examineNode(&l, do)
+		responding = append(responding, p)
+		s.examineNode(&l, p)
 	}
 	if err := s.awaitProbe(ctx, s.probeKey()); isFinal(err) {
 		l.Fail("scripts", "see the message", "the server cannot keep locks: %v", err)
@@ -50,9 +50,9 @@ func (s *Server) Examine(ctx context.Context, ttl time.Duration) []driver.Findin
 	case len(responding) == 0:
 	case s.Cluster:
 		examineCluster(&l, responding)
-		s.examineClusterFailover(&l, responding, len(nodes), ttl)
+		s.examineClusterFailover(&l, responding, countOwners(nodes), ttl)
 	default:
-		s.examineFailover(&l, responding[0], ttl)
+		s.examineFailover(&l, responding[0].do, ttl)
 	}
 	return l
 }
@@ -85,7 +85,9 @@ func examineScripts(l *checkup.List, do node) error {
 	return err
 }
 
-func (s *Server) examineNode(l *checkup.List, do node) {
+// examineNode checks one primary. Until a node of a cluster has slots, it needs no replicas.
+func (s *Server) examineNode(l *checkup.List, p primary) {
+	do := p.do
 	before := time.Now()
 	r, err := do("TIME")
 	after := time.Now()
@@ -95,15 +97,20 @@ func (s *Server) examineNode(l *checkup.List, do node) {
 		l.NotChecked("clock", err)
 	}
 	info, err := do.info()
-	if reason := s.writeRefusal(info, do); writeRemedies[reason] != "" {
+	reason := s.writeRefusal(info, do)
+	harmless := p.noSlots && reason == "NOREPLICAS"
+	if writeRemedies[reason] != "" && !harmless {
 		l.Fail(checkup.Writes, writeRemedies[reason], "%s: it grants no locks", transients[reason])
 	}
 	if err != nil {
 		l.NotChecked("role, persistence and eviction", err)
 		return
 	}
-	examineRole(l, s.opts.Replicas, info)
-	examineMinReplicas(l, info, do)
+	examineRole(l, info)
+	if !p.noSlots {
+		s.examineReplicas(l, info, do)
+		examineMinReplicas(l, info, do)
+	}
 	examineDisk(l, info, do)
 	examineMemory(l, info)
 }
@@ -151,23 +158,49 @@ func isFull(info map[string]string) bool {
 	return err == nil && limit > 0 && used-buffers > limit && info["maxmemory_policy"] == "noeviction"
 }
 
-func examineRole(l *checkup.List, confirm int, info map[string]string) {
+func examineRole(l *checkup.List, info map[string]string) {
 	if role := info["role"]; role != "master" {
 		l.Fail("role", "name the primary, or its Sentinels (redis+sentinel://)",
 			"this server is a %s: it grants no locks", role)
 		return
 	}
 	l.Fine("role", "the server is a primary")
-	switch replicas, err := strconv.Atoi(info["connected_slaves"]); {
-	case err != nil:
+}
+
+// examineReplicas compares the replicas of a primary with Options.Replicas.
+func (s *Server) examineReplicas(l *checkup.List, info map[string]string, do node) {
+	replicas, err := strconv.Atoi(info["connected_slaves"])
+	if err != nil || info["role"] != "master" {
+		return
+	}
+	confirm := s.opts.Replicas
+	if confirm > 0 {
+		if _, err := do("WAIT", "0", "1"); forbidden(err) {
+			l.Fail(checkup.Writes, "let the user run WAIT, or let no replica confirm",
+				"replicas must confirm each lock, but WAIT is refused: %v", err)
+		}
+	}
+	switch {
 	case replicas < confirm:
 		l.Fail(checkup.Writes, "restore the replicas, or let fewer confirm",
 			"%d of the %d replicas that must confirm each lock are connected: no lock is granted", replicas, confirm)
 	case replicas > confirm:
-		l.Warn("replicas", "protect what matters with fencing tokens (package fence)",
-			"%d replicas get each lock a little later: "+
-				"a failover loses those that they did not get, while their holders still work", replicas)
+		l.Warn("replicas", s.replicasRemedy(replicas), "%d replicas get each lock a little later: "+
+			"a failover loses those that they did not get, while their holders still work", replicas)
 	}
+}
+
+// replicasRemedy returns what to do about a failover that loses locks, at a primary with that many replicas.
+func (s *Server) replicasRemedy(replicas int) string {
+	const fence = "protect what matters with fencing tokens (package fence)"
+	const confirm = "set Options.Replicas to 1, or replicas=1 in the URL, which needs the command WAIT"
+	switch {
+	case s.opts.NoWait || s.opts.Replicas > 0:
+		return fence
+	case replicas == 1: // The option alone would stop the locks while either server is down.
+		return fence + "; to make this rarer, add a second replica, and " + confirm
+	}
+	return fence + "; to make this rarer, " + confirm
 }
 
 // examineMinReplicas checks min-replicas-to-write, which keeps a primary that is cut off from granting locks.
@@ -206,9 +239,16 @@ func examineDisk(l *checkup.List, info map[string]string, do node) {
 				"a crash of the machine forgets the locks of half a minute")
 	case info["aof_enabled"] == "1" && fsync == "always":
 		l.Fine("persistence", "each lock is on disk before it is granted")
+	case info["aof_enabled"] == "1" && fsync == "?":
+		l.Fine("persistence", "an append-only file: only a crash of the whole machine can forget locks; "+
+			"not checked: appendfsync, which says how many, and which this user may not read")
 	case info["aof_enabled"] == "1":
 		l.Fine("persistence",
 			"an append-only file: only a crash of the whole machine forgets locks, those of the last second")
+	case do.config("save") == "?":
+		l.Warn("persistence", remedy,
+			"the server has no append-only file: "+
+				"a crash frees locks while their holders still work, and forgets the results of Once")
 	case do.config("save") == "":
 		l.Warn("persistence", remedy,
 			"the server keeps nothing on disk: "+

@@ -33,12 +33,22 @@ func (s *Server) examineFailover(l *checkup.List, do node, ttl time.Duration) {
 // minPrimaries is the smallest cluster in which a majority of the primaries outlives one of them.
 const minPrimaries = 3
 
+// countOwners returns how many primaries have slots. Only those vote in a failover.
+func countOwners(all []primary) (n int) {
+	for _, p := range all {
+		if !p.noSlots {
+			n++
+		}
+	}
+	return n
+}
+
 // examineClusterFailover gives advice on a cluster that has a number of primaries, of which nodes respond.
-func (s *Server) examineClusterFailover(l *checkup.List, nodes []node, primaries int, ttl time.Duration) {
+func (s *Server) examineClusterFailover(l *checkup.List, nodes []primary, primaries int, ttl time.Duration) {
 	var advice []string
-	for _, do := range nodes {
-		info, _ := do.info("replication")
-		for _, text := range slices.Concat(s.replicaAdvice(do, info), clusterAdvice(do, ttl)) {
+	for _, p := range nodes {
+		info, _ := p.do.info("replication")
+		for _, text := range slices.Concat(s.replicaAdvice(p.do, info), clusterAdvice(p.do, ttl)) {
 			if !slices.Contains(advice, text) {
 				advice = append(advice, text)
 			}
@@ -104,10 +114,10 @@ var (
 )
 
 // examineCluster names failed nodes and open slots. It reads every primary, since each reports only its own open slots.
-func examineCluster(l *checkup.List, nodes []node) {
+func examineCluster(l *checkup.List, nodes []primary) {
 	failed, open := map[string]bool{}, map[string]bool{}
-	for _, do := range nodes {
-		table, err := do("CLUSTER", "NODES")
+	for _, p := range nodes {
+		table, err := p.do("CLUSTER", "NODES")
 		if err != nil {
 			l.Fine("cluster", "not checked: failed nodes and open slots, which need CLUSTER NODES: %v", err)
 			return

@@ -21,35 +21,36 @@ import (
 // node sends one command to one server.
 type node func(name string, args ...string) (wire.Reply, error)
 
+// primary is the one server, or a primary of a cluster.
+type primary struct {
+	do      node
+	addr    string // in a cluster
+	noSlots bool   // it is known to own none, as when it has just been added
+}
+
 // primaries returns the one server, or the primaries of a cluster. A node whose role cannot be read counts as one. So
 // does an owner of slots that the client does not list, and every command to it fails.
-func (s *Server) primaries(ctx context.Context) ([]node, error) {
+func (s *Server) primaries(ctx context.Context) ([]primary, error) {
 	if err := s.Life.Ready(ctx); err != nil {
 		return nil, err
 	}
 	if !s.Cluster {
-		return []node{func(name string, args ...string) (wire.Reply, error) {
+		return []primary{{do: func(name string, args ...string) (wire.Reply, error) {
 			response, err := s.Do(ctx, Request{Args: append([]string{name}, args...)})
 			return response.Reply, err
-		}}, nil
+		}}}, nil
 	}
 	nodes, err := s.client.Nodes(ctx)
-	var all []node
+	var all []primary
 	var responsive node
-	for _, send := range nodes {
-		do := node(func(name string, args ...string) (wire.Reply, error) {
-			limit := timeLimit{deadline: time.Now().Add(maxTimeout)}
-			result := s.call(ctx, route{}, limit, func(ctx context.Context) []wire.Result {
-				return []wire.Result{send(ctx, wire.Command{Name: name, Args: args})}
-			})[0]
-			return result.Reply, s.translate(result.Err)
-		})
+	for addr, send := range nodes {
+		do := s.nodeOf(ctx, send)
 		info, err := do.info("replication")
 		if err == nil || forbidden(err) {
 			responsive = do
 		}
 		if info["role"] != "slave" {
-			all = append(all, do)
+			all = append(all, primary{do: do, addr: addr})
 		}
 	}
 	if responsive == nil {
@@ -59,11 +60,40 @@ func (s *Server) primaries(ctx context.Context) ([]node, error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, addr := range missingPrimaries(owners, nodes, len(all)) {
-		missing := notSent(fmt.Errorf("a primary has failed, or the client does not know it yet: see %s in CLUSTER NODES", addr))
-		all = append(all, func(string, ...string) (wire.Reply, error) { return wire.Reply{}, missing })
+	// Otherwise the client rewrites addresses, or the owners cannot be read.
+	ownersAreListed := slices.ContainsFunc(owners, func(addr string) bool { return nodes[addr] != nil })
+	for i, p := range all {
+		all[i].noSlots = ownersAreListed && !slices.Contains(owners, p.addr)
+	}
+
+	missing := missingPrimaries(owners, nodes, len(all))
+	if len(missing) > 0 {
+		s.calls.Go(s.refreshSlots)
+	}
+	for _, addr := range missing {
+		err := notSent(fmt.Errorf("a primary has failed, or the client does not know it yet: see %s in CLUSTER NODES", addr))
+		all = append(all, primary{addr: addr, do: func(string, ...string) (wire.Reply, error) { return wire.Reply{}, err }})
 	}
 	return all, nil
+}
+
+// nodeOf returns the node of a cluster that send reaches.
+func (s *Server) nodeOf(ctx context.Context, send wire.Node) node {
+	return func(name string, args ...string) (wire.Reply, error) {
+		limit := timeLimit{deadline: time.Now().Add(maxTimeout)}
+		result := s.call(ctx, route{}, limit, func(ctx context.Context) []wire.Result {
+			return []wire.Result{send(ctx, wire.Command{Name: name, Args: args})}
+		})[0]
+		return result.Reply, s.translate(result.Err)
+	}
+}
+
+// refreshSlots makes a cluster client read the slot table again, so that a later call finds a new primary. rueidis has
+// no method for that. It does so after a redirect, which it may never get, or after TRYAGAIN, which this script replies.
+func (s *Server) refreshSlots() {
+	ctx, cancel := context.WithTimeout(s.Life, maxTimeout)
+	defer cancel()
+	s.client.Do(ctx, wire.Command{Name: "EVAL", Script: "return redis.error_reply('TRYAGAIN pawl asks for the slots')"})
 }
 
 // slotOwners returns the addresses of the primaries that have slots, or none if the user may not read them. CLUSTER
@@ -101,7 +131,7 @@ func (s *Server) only(ctx context.Context) (node, error) {
 	if err != nil {
 		return nil, err
 	}
-	return nodes[0], nil
+	return nodes[0].do, nil
 }
 
 // info reads INFO, or a section of it.

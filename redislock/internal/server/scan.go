@@ -26,9 +26,9 @@ func (s *Server) Scan(ctx context.Context, prefix, keyType string, f func(keys [
 	if keyType != "" {
 		args = append(args, "TYPE", keyType)
 	}
-	for _, do := range nodes {
+	for _, p := range nodes {
 		for cursor := ""; cursor != "0"; {
-			r, err := do("SCAN", append([]string{cmp.Or(cursor, "0")}, args...)...)
+			r, err := p.do("SCAN", append([]string{cmp.Or(cursor, "0")}, args...)...)
 			if err != nil {
 				return err
 			}
