@@ -49,10 +49,11 @@ func TestOpenPassesOverDeadAddresses(t *testing.T) {
 // One Sentinel announces several addresses in turn, each of which is dead, as after restarts on Kubernetes.
 func TestFormerSentinelsDelayNoFailover(t *testing.T) {
 	t.Parallel()
-	s := redistest.NewSentinel(t)
+	s := locktest.AdvisedSentinel(t)
 	known, moving := s.Sentinels[0], s.Sentinels[1]
-	locks := pawl.New(locktest.Open(t, "redis+sentinel://"+known.Addr+"/mymaster"+longDials, nil))
+	locks := pawl.New(locktest.Open(t, "redis+sentinel://"+known.Addr+"/mymaster"+longDials, locktest.Confirmed()))
 	defer locks.Close()
+	held := locktest.Lock(t, locks.With(pawl.Options{TTL: time.Minute}), "held")
 	for _, addr := range []string{testkit.SilentAddr(t, "127.0.0.1:0"), testkit.PausedAddr(t, "127.0.0.1:0"), moving.Addr} {
 		_, port, _ := net.SplitHostPort(addr)
 		moving.Do("SENTINEL", "CONFIG", "SET", "announce-port", port)
@@ -66,4 +67,7 @@ func TestFormerSentinelsDelayNoFailover(t *testing.T) {
 	s.Primary().Kill()
 	known.Do("CLIENT", "KILL", "TYPE", "PUBSUB") // The client starts a round at once.
 	locktest.Lock(t, locks, "a").Unlock()
+	if err := held.Unlock(); err != nil {
+		t.Errorf("Unlock of a lease from before the failover: %v", err)
+	}
 }

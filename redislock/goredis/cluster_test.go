@@ -23,9 +23,9 @@ import (
 
 func TestFailoverInACluster(t *testing.T) {
 	t.Parallel()
-	c := redistest.NewCluster(t, 3, true, 2000)
-	locktest.Lock(t, pawl.New(over(t, nodes(t, c), &redislock.Options{Replicas: 1})), "confirmed").Unlock()
-	underWaiters(t, 5, func() redis.UniversalClient { return nodes(t, c) }, func() {
+	c := locktest.AdvisedCluster(t)
+	open := func(i int) *redislock.Driver { return over(t, nodes(t, c), locktest.EveryOtherConfirmed(i)) }
+	underWaiters(t, 5, open, func() {
 		_, owner := c.Slot("orders")
 		owner.InStep()
 		owner.Kill()
@@ -40,7 +40,7 @@ func TestSlotMigration(t *testing.T) {
 	if to == from {
 		to = c.Primaries[1]
 	}
-	underWaiters(t, 10, func() redis.UniversalClient { return nodes(t, c) }, func() {
+	underWaiters(t, 10, func(int) *redislock.Driver { return over(t, nodes(t, c), nil) }, func() {
 		c.Migrate(slot, from, to, func() { time.Sleep(100 * time.Millisecond) })
 	})
 	// A request during a move waits for its end.

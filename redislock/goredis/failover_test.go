@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
-	"github.com/redis/rueidis"
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
@@ -22,15 +21,15 @@ import (
 )
 
 // underWaiters lets processes wait behind a holder, has something happen, and wants all to get through, one at a time,
-// with rising tokens, and notified.
-func underWaiters(t *testing.T, n int, open func() redis.UniversalClient, happens func()) {
+// with rising tokens, and notified. open returns the driver of the i-th process, of which the holder is the first.
+func underWaiters(t *testing.T, n int, open func(i int) *redislock.Driver, happens func()) {
 	t.Helper()
-	with := func() *pawl.Client { return pawl.New(over(t, open(), nil)).With(pawl.Options{TTL: ttl}) }
-	holder, watcher := with(), with()
+	with := func(i int) *pawl.Client { return pawl.New(open(i)).With(pawl.Options{TTL: ttl}) }
+	holder, watcher := with(0), with(1)
 	lease := locktest.Lock(t, holder, "orders")
 	waiters := locktest.NewWaiters(t, "orders", lease)
-	for range n {
-		waiters.Add(with())
+	for i := range n {
+		waiters.Add(with(2 + i))
 	}
 	testkit.Eventually(t, "all wait", func() bool {
 		r, err := watcher.Inspect(t.Context(), "orders")
@@ -61,8 +60,9 @@ func TestFailoverOverSentinels(t *testing.T) {
 	for _, how := range []string{"killed", "frozen", "frozen and back"} {
 		t.Run(how, func(t *testing.T) {
 			t.Parallel()
-			s := redistest.NewSentinel(t)
-			underWaiters(t, 5, func() redis.UniversalClient { return sentinels(t, s) }, func() {
+			s := locktest.AdvisedSentinel(t)
+			open := func(i int) *redislock.Driver { return over(t, sentinels(t, s), locktest.EveryOtherConfirmed(i)) }
+			underWaiters(t, 5, open, func() {
 				old := s.Primary()
 				old.InStep()
 				if how == "killed" {
@@ -111,26 +111,11 @@ func TestLostScriptsAndSubscriptionsAreRestored(t *testing.T) {
 
 func TestFirstCallAfterAFailover(t *testing.T) {
 	t.Parallel()
-	s := redistest.NewSentinel(t)
-	var addrs []string
-	for _, x := range s.Sentinels {
-		addrs = append(addrs, x.Addr)
-	}
-	opened, err := redislock.Open(t.Context(), "redis+sentinel://"+strings.Join(addrs, ",")+"/mymaster", nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	c, err := rueidis.NewClient(rueidis.ClientOption{InitAddress: addrs,
-		Sentinel: rueidis.SentinelOption{MasterSet: "mymaster"}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-	all := map[string]*pawl.Client{"Open": pawl.New(opened), "rueidis": pawl.New(redislock.New(c, nil)),
-		"go-redis": pawl.New(over(t, sentinels(t, s), nil))}
-	for _, locks := range all {
-		defer locks.Close()
-		locktest.Lock(t, locks, "before").Unlock()
+	s := locktest.AdvisedSentinel(t)
+	all := map[string]*pawl.Client{}
+	for name, d := range bothWays(func(o *redislock.Options) drivers { return sentinelWays(t, s, o) }) {
+		all[name] = locksOver(t, d)
+		locktest.Lock(t, all[name], "before").Unlock()
 	}
 	old := s.Primary()
 	old.InStep()

@@ -3,14 +3,20 @@ package goredis_test
 import (
 	"context"
 	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/fence"
+	"github.com/pawl-lock/pawl/internal/tests/redisadvice"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
+	"github.com/pawl-lock/pawl/redislock"
 	"github.com/pawl-lock/pawl/redislock/internal/locktest"
 	"github.com/pawl-lock/pawl/redislock/redistest"
 )
@@ -50,10 +56,9 @@ func (c *fencedCounter) access(lease *pawl.Lease, f func()) error {
 	return err
 }
 
-// countDuring increments a counter over every library while failOver runs, and checks that no update is lost. It
+// countDuring increments a counter over all drivers while failOver runs, and checks that no update is lost. It
 // returns how often two holders overlapped.
-func countDuring(t *testing.T, s *redistest.Sentinel, failOver func()) (overlaps int64) {
-	all := sentinelWays(t, s)
+func countDuring(t *testing.T, s *redistest.Sentinel, all drivers, failOver func()) (overlaps int64) {
 	all["a client that stays with the old primary"] = openURL(t, s.Primary().URL, nil)
 	var counter fencedCounter
 	var wg sync.WaitGroup
@@ -93,44 +98,80 @@ func countDuring(t *testing.T, s *redistest.Sentinel, failOver func()) (overlaps
 	return counter.overlaps.Load()
 }
 
-// sentinelFailover sends SENTINEL FAILOVER, and waits until the old primary is a replica.
-func sentinelFailover(t *testing.T, s *redistest.Sentinel, old *redistest.Server) {
-	s.Whole()
-	s.Sentinels[0].Do("SENTINEL", "FAILOVER", "mymaster")
-	testkit.Eventually(t, "a demoted primary", func() bool { return old.Is("slave") })
-}
-
-// SENTINEL FAILOVER promotes a replica about ten seconds before it demotes the primary. Meanwhile both grant locks.
+// SENTINEL FAILOVER promotes a replica about ten seconds before it demotes the primary. Meanwhile both grant locks. The
+// servers lack the advised settings, which would end that sooner.
 func TestFencedCounterIsExactInAManualFailover(t *testing.T) {
 	t.Parallel()
 	s := locktest.SteadySentinel(t)
-	overlaps := countDuring(t, s, func() { sentinelFailover(t, s, s.Primary()) })
+	overlaps := countDuring(t, s, sentinelWays(t, s, nil), func() {
+		old := s.Primary()
+		s.Whole()
+		s.Sentinels[0].Do("SENTINEL", "FAILOVER", "mymaster")
+		testkit.Eventually(t, "a demoted primary", func() bool { return old.Is("slave") })
+	})
 	if overlaps == 0 {
 		t.Error("no holders overlapped, so fencing was not tested")
 	}
 }
 
-// The steps are those of docs/redis.md.
-func TestDocumentedManualFailoverKeepsExclusion(t *testing.T) {
+func TestDocumentedManualFailoverKeepsExclusionAndLeases(t *testing.T) {
 	t.Parallel()
-	s := locktest.SteadySentinel(t)
-	leases := map[string]*pawl.Lease{}
-	for name, d := range sentinelWays(t, s) {
-		leases[name] = locktest.Lock(t, locksOver(t, d), name)
-	}
-	overlaps := countDuring(t, s, func() {
-		old := s.Primary()
-		old.Do("CONFIG", "SET", "min-replicas-to-write", "99")
-		old.InStep()
-		sentinelFailover(t, s, old)
-		old.Do("CONFIG", "SET", "min-replicas-to-write", "0")
-	})
-	if overlaps > 0 {
-		t.Errorf("VIOLATION: holders overlapped %d times", overlaps)
-	}
-	for name, lease := range leases {
-		if err := lease.Unlock(); err != nil {
-			t.Errorf("%s: Unlock of a lease from before the failover: %v", name, err)
+	config := filepath.Join(t.TempDir(), "included.conf") // A server reads it when it starts.
+	writeFile(t, config, "")
+	s := locktest.AdvisedSentinel(t, "--include", config)
+	slowDownCopies(s)
+	ways := func(o *redislock.Options) drivers { return sentinelWays(t, s, o) }
+	keepsLeases(t, bothWays(ways), s.Primary(), func() {
+		overlaps := countDuring(t, s, bothWays(ways), func() { failOverManually(t, s, config) })
+		if overlaps > 0 {
+			t.Errorf("VIOLATION: holders overlapped %d times", overlaps)
 		}
+	})
+}
+
+// slowDownCopies makes a snapshot or a full copy take 40 s, as for some gigabytes of the application's data. That is
+// longer than the default TTL.
+func slowDownCopies(s *redistest.Sentinel) {
+	s.Primary().Do("EVAL", "for i = 1, 400 do redis.call('SET', 'app:' .. i, i) end", "0")
+	for _, server := range s.Servers {
+		server.Do("CONFIG", "SET", "rdb-key-save-delay", "100000")  // in microseconds
+		server.Do("CONFIG", "SET", "repl-diskless-sync-delay", "5") // the default
+		server.Do("CONFIG", "SET", "save", "3600 1")                // likewise
+	}
+}
+
+// failOverManually follows the page. config is a part of the old primary's configuration.
+func failOverManually(t *testing.T, s *redistest.Sentinel, config string) {
+	steps := redisadvice.Follow(t, "../../docs/redis.md", "Fail over manually")
+	old := s.Primary()
+	steps.Run(old, "CONFIG SET min-replicas-to-write 99")
+	steps.Run(old, `CONFIG SET save ""`)
+
+	steps.Next("Wait until the `offset` of every replica")
+	old.InStep()
+
+	steps.Next("Stop the primary")
+	process, err := os.FindProcess(old.PID())
+	if err == nil {
+		err = process.Signal(syscall.SIGTERM) // as a service manager does
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	testkit.Eventually(t, "the end of the primary", func() bool { return process.Signal(syscall.Signal(0)) != nil })
+
+	steps.Run(s.Sentinels[0], "SENTINEL FAILOVER mymaster")
+
+	steps.Next("When the Sentinels name the new primary, add `replicaof`")
+	writeFile(t, config, fmt.Sprintln("replicaof 127.0.0.1", s.Primary().Port()))
+	old.Restart()
+	if !old.Is("slave") {
+		t.Error("the old primary has not started as a replica")
+	}
+}
+
+func writeFile(t *testing.T, path, text string) {
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
 	}
 }

@@ -2,13 +2,10 @@ package goredis_test
 
 import (
 	"fmt"
-	"net"
-	"slices"
 	"sync"
 	"testing"
 	"time"
 
-	"github.com/redis/go-redis/v9"
 	"github.com/redis/rueidis"
 
 	"github.com/pawl-lock/pawl"
@@ -41,21 +38,11 @@ func overRueidis(t *testing.T, o rueidis.ClientOption, opts *redislock.Options) 
 	return d
 }
 
-// sentinelWays returns a driver over each library, with its default options.
-func sentinelWays(t *testing.T, s *redistest.Sentinel) drivers {
-	return drivers{"Open": openURL(t, s.URL, nil), "go-redis": over(t, sentinels(t, s), nil),
+// sentinelWays returns a driver over each library, with that library's default options.
+func sentinelWays(t *testing.T, s *redistest.Sentinel, o *redislock.Options) drivers {
+	return drivers{"Open": openURL(t, s.URL, o), "go-redis": over(t, sentinels(t, s), o),
 		"rueidis": overRueidis(t, rueidis.ClientOption{InitAddress: addrsOf(s.Sentinels),
-			Sentinel: rueidis.SentinelOption{MasterSet: "mymaster"}}, nil)}
-}
-
-// patientSentinel starts Sentinels that fail over after 5 s. By then each client has a request at the silent primary.
-func patientSentinel(t *testing.T) *redistest.Sentinel {
-	s := redistest.NewSentinel(t)
-	for _, x := range s.Sentinels {
-		x.Do("SENTINEL", "SET", "mymaster", "down-after-milliseconds", "5000")
-	}
-	s.Whole()
-	return s
+			Sentinel: rueidis.SentinelOption{MasterSet: "mymaster"}}, o)}
 }
 
 // useConcurrently makes rueidis pipeline its commands, and go-redis fill its pool.
@@ -67,75 +54,11 @@ func useConcurrently(t *testing.T, locks *pawl.Client, prefix string) {
 	})
 }
 
-// keepsLeases pauses a primary and the other servers on its host. Each driver must renew a lease of the default TTL at
-// the new primary, without any other call.
-func keepsLeases(t *testing.T, all drivers, primary *redistest.Server, others ...*redistest.Server) {
-	leases := map[string]*pawl.Lease{}
-	for name, d := range all {
-		locks := locksOver(t, d)
-		useConcurrently(t, locks, name)
-		leases[name] = locktest.Lock(t, locks, name)
-	}
-	primary.InStep()
-	for _, s := range append(others, primary) {
-		s.Stop()
-		defer s.Kill()
-	}
-	paused := time.Now()
-	var wg sync.WaitGroup
-	for name, lease := range leases {
-		wg.Go(func() {
-			for before := lease.Deadline(); lease.Err() == nil && lease.Deadline().Sub(before) < time.Second; {
-				time.Sleep(100 * time.Millisecond)
-			}
-			t.Logf("%s: waited %v for a renewal", name, time.Since(paused).Round(time.Second))
-			if err := lease.Unlock(); err != nil {
-				t.Errorf("%s: Unlock: %v", name, err)
-			}
-			returns(t, name+": Close", func() { all[name].Close() })
-		})
-	}
-	wg.Wait()
-}
-
-func TestSilentPrimaryCostsNoLease(t *testing.T) {
-	t.Parallel()
-	t.Run("Sentinel", func(t *testing.T) {
-		t.Parallel()
-		s := patientSentinel(t)
-		keepsLeases(t, sentinelWays(t, s), s.Primary())
-	})
-	// Neither library leaves a silent Sentinel by default, so these clients have the options of docs/redis.md.
-	t.Run("with the clients' Sentinel", func(t *testing.T) {
-		t.Parallel()
-		s := patientSentinel(t)
-		first := addrsOf(s.Sentinels[:1]) // The clients learn of the others from it.
-		advised := redis.NewFailoverClient(&redis.FailoverOptions{MasterName: "mymaster", SentinelAddrs: slices.Clone(first),
-			MaxRetries: -1, ReadTimeout: 2 * time.Second})
-		t.Cleanup(func() { advised.Close() })
-		keepsLeases(t, drivers{
-			"Open":     openURL(t, "redis+sentinel://"+first[0]+"/mymaster", nil),
-			"go-redis": over(t, advised, nil),
-			"rueidis": overRueidis(t, rueidis.ClientOption{InitAddress: first,
-				Sentinel: rueidis.SentinelOption{MasterSet: "mymaster",
-					Dialer: net.Dialer{Timeout: 2 * time.Second, KeepAlive: time.Second}}}, nil),
-		}, s.Primary(), s.Sentinels[0])
-	})
-	t.Run("Cluster", func(t *testing.T) {
-		t.Parallel()
-		c := redistest.NewCluster(t, 3, true, 5000)
-		_, owner := c.Slot("orders")
-		o := &redislock.Options{Prefix: "{orders}:"}
-		keepsLeases(t, drivers{"Open": openURL(t, c.URL, o), "go-redis": over(t, nodes(t, c), o),
-			"rueidis": overRueidis(t, rueidis.ClientOption{InitAddress: addrsOf(c.Primaries)}, o)}, owner)
-	})
-}
-
 // No successor serves, and each driver has a hold and a request at the silent primary.
 func TestCloseReturnsWhileThePrimaryIsSilent(t *testing.T) {
 	t.Parallel()
 	s, c := locktest.SteadySentinel(t), redistest.NewCluster(t, 1, false, 60_000)
-	all := sentinelWays(t, s)
+	all := sentinelWays(t, s, nil)
 	all["Open of a cluster"] = openURL(t, c.URL, nil)
 	all["go-redis of a cluster"] = over(t, nodes(t, c), nil)
 	all["rueidis of a cluster"] = overRueidis(t, rueidis.ClientOption{InitAddress: addrsOf(c.Primaries)}, nil)

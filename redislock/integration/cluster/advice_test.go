@@ -3,15 +3,14 @@ package cluster_test
 import (
 	"context"
 	"fmt"
-	"net"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/redisadvice"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/redislock"
 	"github.com/pawl-lock/pawl/redislock/internal/locktest"
@@ -19,45 +18,6 @@ import (
 )
 
 // These tests try the advice of docs/redis.md and of Examine.
-
-const advisedTimeout = 5000 // cluster-node-timeout
-
-// advisedCluster starts three primaries with the settings of docs/redis.md, and a number of replicas for each.
-func advisedCluster(t *testing.T, replicas int) *redistest.Cluster {
-	c := redistest.NewCluster(t, 3, true, advisedTimeout)
-	for range replicas - 1 {
-		addReplicas(t, c)
-	}
-	for _, s := range slices.Concat(c.Primaries, c.Replicas) {
-		s.Do("CONFIG", "SET", "min-replicas-to-write", "1", "cluster-require-full-coverage", "no",
-			"maxmemory-policy", "noeviction", "appendonly", "yes", "appendfsync", "always")
-	}
-	return c
-}
-
-// addReplicas gives each primary another replica.
-func addReplicas(t *testing.T, c *redistest.Cluster) {
-	for _, primary := range c.Primaries {
-		s := redistest.Start(t, "--cluster-enabled", "yes", "--cluster-node-timeout", strconv.Itoa(advisedTimeout))
-		host, port, _ := net.SplitHostPort(primary.Addr)
-		s.Do("CLUSTER", "MEET", host, port, primary.Bus())
-		testkit.Retry(t, testkit.Timeout, "replicate", func() error {
-			_, err := s.Command("CLUSTER", "REPLICATE", primary.ID())
-			return err
-		})
-		c.Replicas = append(c.Replicas, s)
-	}
-	for _, s := range slices.Concat(c.Primaries, c.Replicas) {
-		testkit.Eventually(t, "nodes that know all replicas", func() bool {
-			return strings.Count(s.Do("CLUSTER", "NODES"), "slave") == len(c.Replicas)
-		})
-	}
-	for _, primary := range c.Primaries {
-		testkit.Eventually(t, "replicas that are online", func() bool {
-			return strings.Count(primary.Do("INFO", "replication"), "state=online") == len(c.Replicas)/len(c.Primaries)
-		})
-	}
-}
 
 // wantAdvice waits until Examine has a finding that passes and contains text. Nodes learn of a change at different times.
 func wantAdvice(t *testing.T, d *redislock.Driver, check, text string) {
@@ -76,8 +36,8 @@ func wantAdvice(t *testing.T, d *redislock.Driver, check, text string) {
 
 func TestAdvisedClusterSurvivesTheLossOfAPrimary(t *testing.T) {
 	t.Parallel()
-	c := advisedCluster(t, 2)
-	d := locktest.Open(t, c.URL, nil)
+	c := locktest.AdvisedCluster(t)
+	d := locktest.Open(t, c.URL, locktest.Confirmed())
 	wantAdvice(t, d, "failover", "settings fit a TTL")
 	wantAdvice(t, d, "cluster", "no node is known to be down")
 	const ttl = time.Minute // longer than a failover on a busy machine
@@ -102,7 +62,8 @@ func TestAdvisedClusterSurvivesTheLossOfAPrimary(t *testing.T) {
 
 func TestMinReplicasWithOneReplicaPreventsAFailover(t *testing.T) {
 	t.Parallel()
-	c := advisedCluster(t, 1)
+	c := redistest.NewCluster(t, redisadvice.Primaries, true, redisadvice.FailureMillis)
+	redisadvice.ConfigureCluster(slices.Concat(c.Primaries, c.Replicas))
 	d := locktest.Open(t, c.URL, nil)
 	wantAdvice(t, d, "failover", "min-replicas-to-write needs every replica")
 	_, owner := c.Slot("orders")

@@ -116,9 +116,10 @@ func TestSlotMigration(t *testing.T) {
 // The primary of a name is killed under its holder and waiters, and its replica takes over.
 func TestFailover(t *testing.T) {
 	t.Parallel()
-	c := redistest.NewCluster(t, 3, true, 2000)
+	c := locktest.AdvisedCluster(t)
 	const ttl = 30 * time.Second // longer than a failover on a busy machine
-	lease := locktest.Lock(t, client(t, c, ttl), "orders")
+	holder := pawl.New(locktest.Open(t, c.URL, locktest.Confirmed())).With(pawl.Options{TTL: ttl})
+	lease := locktest.Lock(t, holder, "orders")
 	w := startWaiters(t, c, 5, "orders", lease, ttl)
 	other := client(t, c, ttl)
 	testkit.Eventually(t, "five waiters", func() bool {

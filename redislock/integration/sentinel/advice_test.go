@@ -12,21 +12,9 @@ import (
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/redislock"
 	"github.com/pawl-lock/pawl/redislock/internal/locktest"
-	"github.com/pawl-lock/pawl/redislock/redistest"
 )
 
 // These tests try the advice of docs/redis.md and of Examine.
-
-// advisedSentinel starts a primary and two replicas with the settings of docs/redis.md.
-func advisedSentinel(t *testing.T) *redistest.Sentinel {
-	s := redistest.NewSentinel(t, "--min-replicas-to-write", "1", "--maxmemory-policy", "noeviction",
-		"--appendonly", "yes", "--appendfsync", "always")
-	for _, x := range s.Sentinels {
-		x.Do("SENTINEL", "SET", "mymaster", "down-after-milliseconds", "5000")
-	}
-	s.Whole()
-	return s
-}
 
 // findings returns what Examine finds at a level.
 func findings(t *testing.T, d *redislock.Driver, level driver.Level) string {
@@ -36,8 +24,8 @@ func findings(t *testing.T, d *redislock.Driver, level driver.Level) string {
 
 func TestAdvisedSentinelSurvivesTheLossOfAPrimary(t *testing.T) {
 	t.Parallel()
-	s := advisedSentinel(t)
-	d := locktest.Open(t, s.URL, &redislock.Options{Replicas: 1})
+	s := locktest.AdvisedSentinel(t)
+	d := locktest.Open(t, s.URL, locktest.Confirmed())
 	if advice := findings(t, d, driver.Fine); strings.Contains(advice, "add a replica") {
 		t.Errorf("with two replicas: %s", advice)
 	}

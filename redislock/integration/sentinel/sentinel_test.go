@@ -42,14 +42,14 @@ func TestFailover(t *testing.T) {
 	for _, how := range []string{"killed", "frozen"} {
 		t.Run(how, func(t *testing.T) {
 			t.Parallel()
-			s := redistest.NewSentinel(t)
+			s := locktest.AdvisedSentinel(t)
 			const ttl = time.Minute // longer than a failover on a busy machine
-			holder := client(t, s, ttl)
+			holder := pawl.New(locktest.Open(t, s.URL, locktest.Confirmed())).With(pawl.Options{TTL: ttl})
 			lease := locktest.Lock(t, holder, "orders")
 			elsewhere := client(t, s, ttl)
 			waiters := locktest.NewWaiters(t, "orders", lease)
-			for range 3 { // like three processes with two waiters each
-				c := client(t, s, ttl)
+			for i := range 3 { // like three processes with two waiters each
+				c := pawl.New(locktest.Open(t, s.URL, locktest.EveryOtherConfirmed(i))).With(pawl.Options{TTL: ttl})
 				waiters.Add(c)
 				waiters.Add(c)
 			}
@@ -92,7 +92,7 @@ func TestFailover(t *testing.T) {
 }
 
 // A failover to a replica that has not got the lock loses it: two hold the name at once, and neither knows. No lock
-// can prevent that. But the second token is larger, and a write with the first one is refused.
+// can prevent that with the default options and settings. But the second token is larger, and a write with the first one is refused.
 func TestFailoverThatLosesTheLock(t *testing.T) {
 	t.Parallel()
 	s := redistest.NewSentinel(t)
