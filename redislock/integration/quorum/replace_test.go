@@ -9,6 +9,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/internal/tests/redisadvice"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/redislock/internal/locktest"
 	"github.com/pawl-lock/pawl/redislock/redistest"
 	"github.com/pawl-lock/pawl/redlock"
@@ -57,11 +58,15 @@ func TestDocumentedReplacementOfAMember(t *testing.T) {
 	}
 }
 
-// lockWithout acquires a lease for which one member has not voted, because it had another holder at that moment.
+// lockWithout acquires a lease that lacks the vote of one member.
 func lockWithout(t *testing.T, locks *pawl.Client, member *redistest.Server, name string) *pawl.Lease {
-	alone := locktest.Open(t, member.URL, nil)
-	defer locktest.Lock(t, pawl.New(alone), name).Unlock()
-	return locktest.Lock(t, locks, name)
+	lease := locktest.Lock(t, locks, name)
+	testkit.Eventually(t, "the member's vote", func() bool {
+		reply, _ := member.Command("DEL", "pawl:{"+name+"}")
+		deleted, _ := reply.AsBool()
+		return deleted
+	})
+	return lease
 }
 
 // tryAtOnce returns how many of the clients hold the name after simultaneous calls.
