@@ -62,8 +62,9 @@ type servers struct {
 	moveSlot    func(pick int, name string) // migrates a lock to another node
 	setFull     func(full bool)             // puts all primaries at their memory limit, or lifts it
 
-	pausePrimary  func() // pauses the primary for good, and waits until an up-to-date replica has replaced it
-	forceFailover func() // promotes a replica while the primary accepts writes, and waits until that is demoted
+	pausePrimary  func()                                 // pauses the primary for good, and waits until an up-to-date replica has replaced it
+	resumePrimary func(name string, after time.Duration) // pauses the primary of a lock, and resumes it so long after a promotion
+	forceFailover func()                                 // promotes a replica while the primary accepts writes, and waits until that is demoted
 }
 
 // A node is one server process.
@@ -91,16 +92,17 @@ var backends = []backend{
 		guarantees: map[string]guarantee{"clock ahead": F, "clock back": A, "storage lost": F, "maxmemory": K,
 			"address moved": K, "proxied shards": K},
 	}, {
-		name: "sentinel", setup: "a primary, two replicas and three Sentinels", start: startSentinel,
+		name: "sentinel", setup: "a primary, two replicas and three Sentinels, with the advised settings", start: startSentinel,
 		queueDelay: 10 * time.Second, crowd: redisCrowd, programs: 4, direct: true,
-		topologies: map[string]startFunc{primaryPaused: startSentinel, "manual failover": startSentinel},
-		guarantees: map[string]guarantee{"failover": K, "lossy failover": F, primaryPaused: K, "manual failover": F,
-			"maxmemory": K, "server restarted": none, "server paused": none, "disk full": none, "storage lost": none},
+		topologies: map[string]startFunc{primaryPaused: startSentinel, primaryResumed: startSentinel,
+			"manual failover": startSentinel},
+		guarantees: map[string]guarantee{"failover": K, "lossy failover": F, primaryPaused: K, primaryResumed: F,
+			"manual failover": F, "maxmemory": K, "server restarted": none, "server paused": none, "disk full": none, "storage lost": none},
 	}, {
 		name: "cluster", setup: "three primaries without persistence", start: startCluster,
 		queueDelay: 10 * time.Second, crowd: redisCrowd, programs: 4, direct: true,
-		topologies: map[string]startFunc{"cluster failover": startReplicatedCluster},
-		guarantees: map[string]guarantee{"slots moved": K, "cluster failover": K, "maxmemory": K,
+		topologies: map[string]startFunc{"cluster failover": startReplicatedCluster, primaryResumed: startReplicatedCluster},
+		guarantees: map[string]guarantee{"slots moved": K, "cluster failover": K, primaryResumed: F, "maxmemory": K,
 			"server restarted": F, "server paused": none, "disk full": none, "storage lost": none},
 	}, {
 		name: "file", setup: "a local directory", start: startDirectory, crowd: 16, programs: 3, direct: true,

@@ -91,13 +91,14 @@ func TestChecksExist(t *testing.T) {
 }
 
 func TestTableShowsOnlyWhatWasRun(t *testing.T) {
-	table := formatTable([]result{
+	table := formatTable("0123abcd", []result{
 		{trial: trial{Backend: "redis", Faults: []string{"none"}}},
 		{trial: trial{Backend: "sentinel", Faults: []string{"none"}}, unexpected: []finding{{}}},
 		{trial: trial{Backend: "redis", Faults: []string{clientPaused}}, expected: []finding{{}}},
 		{trial: trial{Backend: "sentinel", Faults: []string{clientPaused}}},
 	})
-	for _, want := range []string{"| no fault | K | K: **violated** | not run |", "| **F** | **F**† | not run |"} {
+	for _, want := range []string{"| no fault | K | K: **violated** | not run |", "| **F** | **F**† | not run |",
+		"on commit 0123abcd"} {
 		if !strings.Contains(table, want) {
 			t.Errorf("no row with %q in:\n%s", want, table)
 		}
@@ -125,7 +126,7 @@ func TestInconclusiveTrialSupportsNoClaim(t *testing.T) {
 	if err := os.CopyFS(dir, empty); err != nil {
 		t.Fatal(err)
 	}
-	if err := writeTable(filepath.Join(dir, "guarantees.md"), results); err != nil {
+	if err := writeTable(filepath.Join(dir, "guarantees.md"), "0123abcd", results); err != nil {
 		t.Fatal(err)
 	}
 	for name, wanted := range pages {

@@ -55,12 +55,13 @@ func fixed(d time.Duration) func(time.Duration) time.Duration {
 }
 
 const (
-	clientPaused  = "client paused"
-	addressMoved  = "address moved"
-	primaryPaused = "primary paused"
-	clockBack     = "clock back"
-	overloaded    = "overload"
-	denied        = "privileges denied"
+	clientPaused   = "client paused"
+	addressMoved   = "address moved"
+	primaryPaused  = "primary paused"
+	primaryResumed = "primary resumed"
+	clockBack      = "clock back"
+	overloaded     = "overload"
+	denied         = "privileges denied"
 )
 
 var faults = []fault{
@@ -218,6 +219,14 @@ var faults = []fault{
 			x.servers.pausePrimary()
 			time.Sleep(x.TTL)
 		},
+	}, {
+		// The requests that have waited for the old primary are within their deadlines when it resumes.
+		name: primaryResumed, description: "primary paused, then resumed", guarantee: none, once: true, ttl: longTTL,
+		inject: func(x *experiment, _ *process, s step) {
+			x.servers.resumePrimary(x.steadyName(steadyLocks[0].Name), s.For)
+			time.Sleep(x.TTL) // Holders learn of a loss at their next renewal.
+		},
+		duration: fixed(time.Second),
 	}, {
 		name: "manual failover", description: "manual `SENTINEL FAILOVER`, while the primary accepts writes",
 		guarantee: none, once: true, ttl: mediumTTL,

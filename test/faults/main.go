@@ -77,13 +77,21 @@ func run() error {
 	if err := writePlan(filepath.Join(*out, "plan.json"), plan); err != nil {
 		return err
 	}
+	var commit string
+	if *table != "" {
+		commit, err = currentCommit()
+		if err != nil {
+			return err
+		}
+		fmt.Println("commit", commit)
+	}
 	results, err := runPlan(plan, *out, *parallel)
 	if err != nil {
 		return err
 	}
 	fmt.Println(summary(results))
 	if *table != "" {
-		if err := writeTable(*table, results); err != nil {
+		if err := writeTable(*table, commit, results); err != nil {
 			return err
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pawl-lock/pawl/internal/tests/redisadvice"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/redislock/redistest"
 )
@@ -65,13 +66,7 @@ func startRedlock(t testing.TB) *servers {
 }
 
 func startSentinel(t testing.TB) *servers {
-	// A killed primary restarts as an empty primary. This option makes it reject writes until it has been demoted.
-	// Otherwise it would grant held locks to clients that have not learned of the failover yet.
-	c := redistest.NewSentinel(t, "--min-replicas-to-write", "1")
-	allowWrites := func(s *redistest.Server) { s.Do("CONFIG", "SET", "min-replicas-to-write", "0") }
-	for _, s := range c.Servers {
-		allowWrites(s)
-	}
+	c := redistest.NewSentinel(t, redisadvice.ServerArgs()...)
 	// Only the first Sentinel can reach its quorum and start a failover; the others vote. Competing Sentinels may elect
 	// nobody, or promote two replicas, which is another fault than the one under test.
 	for _, s := range c.Sentinels[1:] {
@@ -85,9 +80,12 @@ func startSentinel(t testing.TB) *servers {
 	}
 	setDownAfter(timeout)
 	s := redisServers(c.URL, func() []*redistest.Server { return []*redistest.Server{c.Primary()} })
+	s.libraries = []string{byURL, goRedis, rueidisWait, goRedisWait}
 	s.failOver = func(lagging func()) {
 		old := c.Primary()
 		if lagging != nil {
+			// The setting would notice at once that the replicas are disconnected, but not that they lag.
+			old.Do("CONFIG", "SET", "min-replicas-to-write", "0")
 			c.CutOff(old)
 			lagging()
 		} else {
@@ -99,7 +97,6 @@ func startSentinel(t testing.TB) *servers {
 		setDownAfter(timeout)
 		old.Restart()
 		replicate(old, next) // The Sentinels would do this some seconds later.
-		allowWrites(old)
 		c.Whole()
 	}
 	s.pausePrimary = func() {
@@ -111,6 +108,12 @@ func startSentinel(t testing.TB) *servers {
 		c.Primary()
 		setDownAfter(timeout)
 	}
+	s.resumePrimary = func(_ string, after time.Duration) {
+		old := c.Primary()
+		setDownAfter(redisadvice.FailureMillis * time.Millisecond)
+		pauseUntilReplaced(t, old, c.Servers, after)
+		setDownAfter(timeout)
+	}
 	s.forceFailover = func() {
 		old := c.Primary()
 		c.Whole()
@@ -118,6 +121,19 @@ func startSentinel(t testing.TB) *servers {
 		testkit.Eventually(t, "a demoted primary", func() bool { return old.Is("slave") })
 	}
 	return s
+}
+
+// pauseUntilReplaced pauses a primary, and resumes it some time after one of the candidates was promoted. It returns when
+// the primary has become a replica.
+func pauseUntilReplaced(t testing.TB, old *redistest.Server, candidates []*redistest.Server, after time.Duration) {
+	old.Stop()
+	defer old.Cont()
+	testkit.Eventually(t, "a promoted replica", func() bool {
+		return slices.ContainsFunc(candidates, func(s *redistest.Server) bool { return s != old && s.Is("master") })
+	})
+	time.Sleep(after)
+	old.Cont()
+	testkit.Eventually(t, "a demoted primary", func() bool { return old.Is("slave") })
 }
 
 func replicate(replica, primary *redistest.Server) {
@@ -172,16 +188,21 @@ func startCluster(t testing.TB) *servers {
 	return s
 }
 
-// startReplicatedCluster starts three primaries with a replica each. Its clients use the replicas in different ways.
+// startReplicatedCluster starts the advised cluster. Its clients use the replicas in different ways.
 func startReplicatedCluster(t testing.TB) *servers {
-	c := redistest.NewCluster(t, 3, true, 5000)
+	c := redistest.NewCluster(t, redisadvice.Primaries, true, redisadvice.FailureMillis)
+	c.Replicas = redisadvice.CompleteCluster(t, redistest.Start, c.Primaries, c.Replicas)
 	for _, r := range c.Replicas {
 		awaitReplica(t, r)
 	}
 	awaitAgreement(t, c)
 	return &servers{url: c.URL, libraries: []string{byURL, goRedisReplicaReads, rueidisWait, goRedisWait},
+		resumePrimary: func(name string, after time.Duration) {
+			_, old := c.Slot("{" + name + "}")
+			pauseUntilReplaced(t, old, c.Replicas, after)
+		},
 		switchOver: func() {
-			for _, r := range c.Replicas {
+			for _, r := range c.Replicas[:len(c.Primaries)] { // one of each primary
 				r.Do("CLUSTER", "FAILOVER")
 				testkit.Eventually(t, "a promoted replica", func() bool { return r.Is("master") })
 				awaitAgreement(t, c)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"runtime"
 	"slices"
@@ -42,11 +43,27 @@ const (
 
 // writeTable replaces the table in the page at path, and the count of inconclusive trials in internals/torture.md beside
 // that page. Both then show this run and nothing of an earlier one.
-func writeTable(path string, results []result) error {
-	if err := replaceSection(path, formatTable(results)); err != nil {
+func writeTable(path, commit string, results []result) error {
+	if err := replaceSection(path, formatTable(commit, results)); err != nil {
 		return err
 	}
 	return replaceSection(filepath.Join(filepath.Dir(path), "internals", "torture.md"), formatInconclusive(results))
+}
+
+// currentCommit names the code that the run tests. Changes to pages do not count.
+func currentCommit() (string, error) {
+	hash, err := exec.Command("git", "rev-parse", "--short=8", "HEAD").Output()
+	if err != nil {
+		return "", fmt.Errorf("the table names its commit, so run this in a clone: git rev-parse: %w", err)
+	}
+	changes, err := exec.Command("git", "status", "--porcelain", "--", ":/", ":(top,exclude)*.md").Output()
+	if err != nil {
+		return "", fmt.Errorf("git status: %w", err)
+	}
+	if len(changes) > 0 {
+		return strings.TrimSpace(string(hash)) + " with uncommitted changes", nil
+	}
+	return strings.TrimSpace(string(hash)), nil
 }
 
 // replaceSection puts text between tableBegin and tableEnd in the page at path.
@@ -63,7 +80,7 @@ func replaceSection(path, text string) error {
 	return os.WriteFile(path, []byte(before+tableBegin+text+tableEnd+after), 0o644)
 }
 
-func formatTable(results []result) string {
+func formatTable(commit string, results []result) string {
 	var w strings.Builder
 	w.WriteString("Each column holds for this set-up. [Beyond the table](#beyond-the-table) says what changes with others.\n\n")
 	w.WriteString("| column | servers |\n|---|---|\n")
@@ -85,9 +102,9 @@ func formatTable(results []result) string {
 	if strings.Contains(w.String(), "†") {
 		w.WriteString("\n† The violation is possible, but the run did not produce it.\n")
 	}
-	fmt.Fprintf(&w, "\nThe rows for planned failovers and shards add the servers that they need.\n"+
-		"Redis trials mix rueidis and go-redis clients, and PostgreSQL trials mix database/sql and pgxpool.\n"+
-		"\nThe table comes from one run of `make torture`: %s.\n", summary(results))
+	fmt.Fprintf(&w, "\nThe rows for failovers and shards add the servers that they need. Redis trials mix rueidis and go-redis\n"+
+		"clients, and on Sentinel and in a cluster with replicas half of them set `Replicas: 1`. PostgreSQL trials mix database/sql and pgxpool.\n"+
+		"\nThe table comes from one run of `make torture` on commit %s: %s.\n", commit, summary(results))
 	w.WriteString(formatEvidence(results))
 	return w.String()
 }
