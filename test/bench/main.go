@@ -12,6 +12,7 @@
 //	go run . -fleet - -backend redis          many clients on one Redis or SQL server, and what a call costs the server
 //	go run . -fleet ../../docs/benchmarks.md  rewrites that section of that page, in about ten minutes
 //	go run . -trouble - -backend etcd         what clients send to a backend in trouble; a path rewrites that section
+//	go run . -confirmed -                     Redis locks that a replica confirms; a path rewrites that section
 //	go run . -peers ../../docs/benchmarks.md  writes that page, in about 50 minutes
 //
 // Each loopback round runs in new processes, and the rounds of all clients are interleaved, so that a busy moment of
@@ -47,6 +48,7 @@ type options struct {
 	profile, json             string
 	peers, near, load, fleet  string
 	trouble, distant          string
+	confirmed                 string
 	counts, quick, roundTrips bool
 }
 
@@ -76,6 +78,8 @@ func main() {
 		"measure many clients on one Redis or SQL server, and replace that section in this page; - prints it")
 	flag.StringVar(&o.trouble, "trouble", "",
 		"count what clients send to a backend in trouble, and replace that section in this page; - prints it")
+	flag.StringVar(&o.confirmed, "confirmed", "",
+		"measure Redis locks that a replica confirms, and replace that section in this page; - prints it")
 	flag.BoolVar(&o.counts, "counts", false,
 		"count requests, round trips and callers served under load, and fail if one misses its target")
 	flag.BoolVar(&o.quick, "quick", false, "with -peers: one round only")
@@ -102,7 +106,8 @@ func (o *options) validate(args []string) error {
 	if len(args) > 0 || o.rounds < 1 || o.length <= 0 || o.delay <= 0 {
 		return errors.New("all numbers must be positive, and there are no arguments")
 	}
-	parts := map[string]string{"near": o.near, "distant": o.distant, "load": o.load, "fleet": o.fleet, "trouble": o.trouble}
+	parts := map[string]string{"near": o.near, "distant": o.distant, "load": o.load, "fleet": o.fleet, "trouble": o.trouble,
+		"confirmed": o.confirmed}
 	for name, path := range parts {
 		if path != "" && path != "-" && o.backends+o.clients+o.cases != "" {
 			return fmt.Errorf("-backend, -client and -case would leave rows out of the page: use them with -%s -", name)
@@ -189,6 +194,8 @@ func (o *options) run(ctx context.Context) error {
 		results, err = o.write(ctx, fleetPart, o.fleet, p)
 	case o.trouble != "":
 		results, err = o.write(ctx, troublePart, o.trouble, p)
+	case o.confirmed != "":
+		results, err = o.write(ctx, confirmedPart, o.confirmed, p)
 	case o.peers != "":
 		results, err = o.write(ctx, wholePage, o.peers, p)
 	default:

@@ -22,15 +22,18 @@ var pageTemplate string
 type part struct {
 	heading, next string
 	measure       func(*report, context.Context, *options, *bench.Plan) error
+	standsAlone   bool // no figure of it is compared with another part, so it may come from another machine, which it names
 }
 
 var (
-	wholePage   = part{measure: (*report).measureAll}
-	nearPart    = part{"## A backend in the same data center\n", "## Round trips\n", (*report).measureNear}
-	distantPart = part{"## A distant process on SQL\n", "## Many replicas on one server\n", (*report).measureDistant}
-	loadPart    = part{"## Overload\n", "## One contended name, with work\n", (*report).measureLoad}
-	fleetPart   = part{"## Many replicas on one server\n", "## Throughput on loopback\n", (*report).measureFleet}
-	troublePart = part{"## A backend in trouble\n", "## Elections on Kubernetes\n", (*report).measureTrouble}
+	wholePage     = part{measure: (*report).measureAll}
+	nearPart      = part{heading: "## A backend in the same data center\n", next: "## Round trips\n", measure: (*report).measureNear}
+	distantPart   = part{heading: "## A distant process on SQL\n", next: "## Many replicas on one server\n", measure: (*report).measureDistant}
+	loadPart      = part{heading: "## Overload\n", next: "## One contended name, with work\n", measure: (*report).measureLoad}
+	fleetPart     = part{heading: "## Many replicas on one server\n", next: "## Throughput on loopback\n", measure: (*report).measureFleet}
+	confirmedPart = part{heading: "## Locks that a replica confirms\n", next: "## Method\n",
+		measure: (*report).measureConfirmed, standsAlone: true}
+	troublePart = part{heading: "## A backend in trouble\n", next: "## Elections on Kubernetes\n", measure: (*report).measureTrouble}
 )
 
 // split divides a page into the part, which may be missing, and the text around it.
@@ -48,6 +51,7 @@ func (p part) split(page string) (before, text, after string, err error) {
 
 // write measures a part and replaces it in the page at path, or prints it if path is "-". A run that fails writes nothing.
 func (o *options) write(ctx context.Context, p part, path string, plan *bench.Plan) ([]bench.Result, error) {
+	r := &report{rounds: o.rounds}
 	var before, after string
 	if path != "-" && p.next != "" {
 		page, err := os.ReadFile(path)
@@ -59,11 +63,13 @@ func (o *options) write(ctx context.Context, p part, path string, plan *bench.Pl
 			return nil, fmt.Errorf("%s: %w", path, err)
 		}
 		if machine := describeMachine(); !strings.Contains(before, machine+".") {
+			r.otherMachine = machine
+		}
+		if r.otherMachine != "" && !p.standsAlone {
 			return nil, fmt.Errorf("%s was not measured on this machine (%s): pass - to print the section, "+
-				"or write the whole page with -peers", path, machine)
+				"or write the whole page with -peers", path, r.otherMachine)
 		}
 	}
-	r := &report{rounds: o.rounds}
 	if err := p.measure(r, ctx, o, plan); err != nil {
 		return r.results, err
 	}
@@ -127,6 +133,9 @@ func (r *report) values() map[string]any {
 		"TroublePeriod": loadtest.RealPeriod.Seconds(),
 
 		"Takeover": r.takeoverTable(),
+
+		"Confirmed": r.confirmedTable(), "ConfirmedLength": confirmedLength.Seconds(), "OtherMachine": r.otherMachine,
+		"ConfirmedRoundTrip": fmt.Sprintf("%.1f ms", r.confirmed.roundTrip.Seconds()*1000),
 	}
 }
 

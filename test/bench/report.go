@@ -55,6 +55,9 @@ type report struct {
 	backends []*backend // those of results
 	results  []bench.Result
 	takeover map[string]float64
+
+	confirmed    confirmedResults
+	otherMachine string // this one, if the rest of the page is from another
 }
 
 func (r *report) measureAll(ctx context.Context, o *options, plan *bench.Plan) (err error) {
@@ -77,6 +80,9 @@ func (r *report) measureAll(ctx context.Context, o *options, plan *bench.Plan) (
 			return err
 		}
 		if err := r.measureTrouble(ctx, o, plan); err != nil {
+			return err
+		}
+		if err := r.measureConfirmed(ctx, o, plan); err != nil {
 			return err
 		}
 	}

@@ -3,7 +3,7 @@
 // client alone; the rounds of all clients are interleaved, and results are medians with their spread. The backend's
 // commands and bytes are read from its own counters.
 //
-// It is the engine of the command "pawl bench" and of the module bench, which adds other people's locks.
+// It is the engine of the command "pawl bench" and of test/bench, which adds other people's locks.
 package bench
 
 import (
