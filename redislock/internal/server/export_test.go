@@ -9,18 +9,14 @@ import (
 
 // Together makes calls that each send one mergeable request. With the shortcut Merging they share a script, in this
 // order. Without it each call follows the one before.
-func (s *Server) Together(calls ...func()) { s.together(&s.merger, calls) }
-
-// TogetherWithWait is Together for requests that wait for replicas.
-func (s *Server) TogetherWithWait(calls ...func()) { s.together(&s.waitMerger, calls) }
-
-func (s *Server) together(m *merger, calls []func()) {
+func (s *Server) Together(calls ...func()) {
 	if !s.Uses(Merging) {
 		for _, call := range calls {
 			call()
 		}
 		return
 	}
+	m := &s.merger
 	addInFlight := func(n int) {
 		m.mu.Lock()
 		defer m.mu.Unlock()
@@ -43,6 +39,6 @@ func (s *Server) together(m *merger, calls []func()) {
 		}
 	}
 	addInFlight(1 - wire.MaxInFlight)
-	m.next().run()
+	m.next(&Request{}).run()
 	wg.Wait()
 }

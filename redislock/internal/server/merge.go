@@ -1,7 +1,6 @@
 package server
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"runtime"
@@ -26,18 +25,37 @@ const maxMerged = 64
 // merger is the shortcut Merging. It combines requests that would have to wait anyway. Up to wire.MaxInFlight scripts
 // are in flight. Further requests collect in batches, and each response makes room for one batch. There is no timer.
 type merger struct {
-	leftFree int // of wire.MaxInFlight, for other requests
-
 	mu       sync.Mutex
 	inFlight int
+	withWait int // how many of those in flight have a WAIT
 	waiting  []*batch
 	gatherer
+}
+
+// maxWithWait limits the scripts in flight that have a WAIT. While the replicas stall, each of them keeps its connection
+// for up to a second. Releases and renewals must not queue behind them.
+const maxWithWait = wire.MaxInFlight - 4
+
+// hasRoomLocked reports whether a script of requests like r may be sent now.
+func (m *merger) hasRoomLocked(r *Request) bool {
+	return m.inFlight < wire.MaxInFlight && m.hasRoomForWaitLocked(r)
+}
+
+func (m *merger) hasRoomForWaitLocked(r *Request) bool {
+	return !r.hasWait() || m.withWait < maxWithWait
+}
+
+// countLocked adds n to the scripts in flight that have requests like r.
+func (m *merger) countLocked(r *Request, n int) {
+	m.inFlight += n
+	if r.hasWait() {
+		m.withWait += n
+	}
 }
 
 // batch is the requests that share a script.
 type batch struct {
 	server  *Server
-	merger  *merger
 	members []*pending    // guarded by merger.mu until sealed is set
 	sealed  bool          // it may have been sent; guarded by merger.mu
 	done    chan struct{} // closed when all members have their response and err
@@ -53,18 +71,9 @@ type pending struct {
 	abandoned bool // guarded by merger.mu
 }
 
-// mergerOf returns the merger for r. Requests with a WAIT have their own, so a batch never mixes the two kinds, and a
-// release does not queue behind scripts whose replicas have stalled.
-func (s *Server) mergerOf(r *Request) *merger {
-	if r.wait > 0 {
-		return &s.waitMerger
-	}
-	return &s.merger
-}
-
 // merge sends a request of a mergeable script, alone or in a batch.
 func (s *Server) merge(ctx context.Context, r *Request, deadline time.Time) (Response, error) {
-	m := s.mergerOf(r)
+	m := &s.merger
 	m.callers.Add(1)
 	defer m.callers.Add(-1)
 
@@ -89,26 +98,26 @@ func (s *Server) merge(ctx context.Context, r *Request, deadline time.Time) (Res
 // enqueue adds r to a batch. If the caller must gather that batch, it counts as in flight already. If p is nil, r counts
 // as in flight, and the caller must send it alone.
 func (s *Server) enqueue(r *Request, deadline time.Time) (p *pending, gathers bool) {
-	m := s.mergerOf(r)
+	m := &s.merger
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if b := findBatch(m.gathering, r); b != nil {
 		return b.add(r, deadline), false
 	}
-	hasRoom := m.inFlight < wire.MaxInFlight-m.leftFree
+	hasRoom := m.hasRoomLocked(r)
 	gathers = hasRoom && s.Uses(Gathering) && m.worthYieldingLocked() && s.knownSingle()
 	// A request that has to wait joins a batch even if the findings are too old. The batch then waits for a probe.
 	waits := !hasRoom && s.topology.mode() == single
 	if !gathers && !waits {
-		m.inFlight++
+		m.countLocked(r, 1)
 		return nil, false
 	}
 	if b := findBatch(m.waiting, r); b != nil {
 		return b.add(r, deadline), false
 	}
-	b := &batch{server: s, merger: m, members: make([]*pending, 0, 16), done: make(chan struct{})}
+	b := &batch{server: s, members: make([]*pending, 0, 16), done: make(chan struct{})}
 	if gathers {
-		m.inFlight++
+		m.countLocked(r, 1)
 		m.gathering = append(m.gathering, b)
 	} else {
 		m.waiting = append(m.waiting, b)
@@ -120,9 +129,9 @@ func (s *Server) enqueue(r *Request, deadline time.Time) (p *pending, gathers bo
 func findBatch(batches []*batch, r *Request) *batch {
 	own := r.Script.perRequest
 	for _, b := range batches {
-		first := b.members[0]
+		first := b.first()
 		// The script divides its keys evenly among the requests, and gets their common arguments only once.
-		sameShape := first.Script == r.Script && len(first.Keys) == len(r.Keys)
+		sameShape := first.Script == r.Script && len(first.Keys) == len(r.Keys) && first.hasWait() == r.hasWait()
 		if sameShape && len(b.members) < maxMerged && slices.Equal(first.Args[own:], r.Args[own:]) {
 			return b
 		}
@@ -157,9 +166,8 @@ func (s *Server) awaitBatch(ctx context.Context, p *pending) (Response, error) {
 	case <-timer.C:
 		cause = errTimeout
 	}
-	m := p.batch.merger
-	m.mu.Lock()
-	defer m.mu.Unlock()
+	s.merger.mu.Lock()
+	defer s.merger.mu.Unlock()
 	p.abandoned = true
 	if !p.batch.sealed {
 		return Response{}, notSent(cause)
@@ -180,7 +188,7 @@ func RefusedTogether(err error) bool {
 // sendAlone sends a request that counts as in flight, and then makes room for a batch.
 func (s *Server) sendAlone(ctx context.Context, r *Request, deadline time.Time) (Response, error) {
 	defer func() {
-		b := s.mergerOf(r).next()
+		b := s.merger.next(r)
 		if b != nil {
 			s.run(b.run)
 		}
@@ -188,25 +196,37 @@ func (s *Server) sendAlone(ctx context.Context, r *Request, deadline time.Time) 
 	return s.sendOne(ctx, r, deadline)
 }
 
-// next is called when a request or a batch has finished. It returns the oldest batch of the highest priority, which
-// the caller must send and which counts as in flight instead, or nil if none waits.
-func (m *merger) next() *batch {
+// next is called when a request or a batch has finished. It returns the batch that the caller must send and that counts
+// as in flight instead, or nil if none can.
+func (m *merger) next(finished *Request) *batch {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for len(m.waiting) > 0 {
-		b := slices.MaxFunc(m.waiting, byPriority) // the first of equals
-		i := slices.Index(m.waiting, b)
+	m.countLocked(finished, -1)
+	for i := m.chooseLocked(); i >= 0; i = m.chooseLocked() {
+		b := m.waiting[i]
 		m.waiting = slices.Delete(m.waiting, i, i+1)
 		b.sealLocked()
 		if len(b.members) > 0 {
+			m.countLocked(b.first(), 1)
 			return b
 		}
 	}
-	m.inFlight--
 	return nil
 }
 
-func byPriority(a, b *batch) int { return cmp.Compare(a.members[0].Priority, b.members[0].Priority) }
+// chooseLocked returns the index of the oldest batch of the highest priority that maxWithWait allows, or -1.
+func (m *merger) chooseLocked() int {
+	best := -1
+	for i, b := range m.waiting {
+		moreUrgent := best < 0 || b.first().Priority > m.waiting[best].first().Priority
+		if moreUrgent && m.hasRoomForWaitLocked(b.first()) {
+			best = i
+		}
+	}
+	return best
+}
+
+func (b *batch) first() *Request { return &b.members[0].Request }
 
 // run sends b, which is sealed, and then other batches for as long as any wait.
 func (b *batch) run() {
@@ -222,7 +242,7 @@ func (b *batch) run() {
 		for i, p := range b.members {
 			p.response, p.err = s.split(response, err, i, len(b.members))
 		}
-		next := b.merger.next() // first, so that the members find room for their next requests
+		next := s.merger.next(&all) // first, so that the members find room for their next requests
 		close(b.done)
 		b = next
 	}

@@ -37,13 +37,13 @@ func TestBatches(t *testing.T) {
 		if err := <-errs; !errors.Is(err, driver.ErrNotDone) {
 			t.Errorf("a request that was never sent: %v", err)
 		}
-		batch := s.merger.next().members
+		batch := s.merger.next(&Request{}).members
 		all, _ := combine(batch)
 		if all.Names != 2 || !slices.Equal(all.Args, []string{"a", "d", "1"}) ||
 			!slices.Equal(all.Keys, []string{"key a", "key d"}) {
 			t.Errorf("the first batch has %d requests: %q %q", len(batch), all.Keys, all.Args)
 		}
-		if len(s.merger.next().members) != 1 || s.merger.next() != nil || s.merger.inFlight != wire.MaxInFlight-1 {
+		if len(s.merger.next(&Request{}).members) != 1 || s.merger.next(&Request{}) != nil || s.merger.inFlight != wire.MaxInFlight-1 {
 			t.Errorf("after the last batch, %d are in flight", s.merger.inFlight)
 		}
 		for range 3 {
@@ -62,7 +62,7 @@ func TestBatchOfReleasesGoesFirst(t *testing.T) {
 		s.enqueue(&Request{Script: &Script{perRequest: 1}, Args: []string{strconv.Itoa(i)}, Priority: p}, time.Time{})
 	}
 	var order string
-	for b := s.merger.next(); b != nil; b = s.merger.next() {
+	for b := s.merger.next(&Request{}); b != nil; b = s.merger.next(&Request{}) {
 		order += b.members[0].Args[0]
 	}
 	if order != "1302" {

@@ -78,7 +78,7 @@ func TestSharedWaitIsTheLongestOfItsRequests(t *testing.T) {
 					}
 				})
 			}
-			s.TogetherWithWait(calls...)
+			s.Together(calls...)
 			if !slices.Equal(client.waits, []time.Duration{c.want}) {
 				t.Errorf("%s: the timeouts of WAIT are %v, want one of %v", name, client.waits, c.want)
 			}
@@ -110,6 +110,28 @@ func TestStalledReplicasDelayNoReleaseOrRenewal(t *testing.T) {
 		synctest.Wait()
 		if client.scripts.Load() != sent+1 {
 			t.Error("a renewal was not sent at once")
+		}
+	})
+}
+
+// A release that keeps its name has a WAIT, and a plain one has none.
+func TestRequestsWithAndWithoutAWaitShareNoScript(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, _ := newStalledServer(t)
+		var calls []func()
+		for i, replicate := range []bool{false, true, false} {
+			calls = append(calls, func() {
+				r := echoRequest(i, time.Minute)
+				r.Replicate = replicate
+				_, err := s.Do(t.Context(), r)
+				if _, unconfirmed := errors.AsType[*ReplicationError](err); unconfirmed != replicate {
+					t.Errorf("VIOLATION: request %d, with Replicate %v: %v", i, replicate, err)
+				}
+			})
+		}
+		s.Together(calls...)
+		if m := &s.merger; m.inFlight != 0 || m.withWait != 0 {
+			t.Errorf("%d scripts still count as in flight, and %d as having a WAIT", m.inFlight, m.withWait)
 		}
 	})
 }

@@ -20,9 +20,8 @@ import (
 // MaxReplicas is the largest Options.Replicas.
 const MaxReplicas = 1000
 
-// leftFreeByWaits is how many of a pool's wire.MaxInFlight requests are not taken by merged scripts with a WAIT. While
-// the replicas stall, each such script keeps its connection for up to a second. Releases and renewals use the rest.
-const leftFreeByWaits = 4
+// hasWait reports whether a WAIT follows r.
+func (r *Request) hasWait() bool { return r.wait > 0 }
 
 // ReplicationError says that a request was applied, but that too few replicas confirmed it. It comes with the response.
 type ReplicationError struct {
@@ -83,7 +82,7 @@ func (s *Server) pipelineWithWait(ctx context.Context, x *exchange, cmd wire.Com
 	if x.redirect.asking {
 		cmds, at = []wire.Command{{Name: "ASKING"}, cmd}, 1
 	}
-	if x.wait > 0 {
+	if x.hasWait() {
 		cmds = append(cmds, wire.Command{Name: "WAIT", Args: []string{strconv.Itoa(s.opts.Replicas), Millis(x.wait)}})
 	}
 	via := route{key: cmd.Keys[0], pipeline: true, priority: x.Priority}
@@ -97,7 +96,7 @@ func (s *Server) pipelineWithWait(ctx context.Context, x *exchange, cmd wire.Com
 	result, wait := results[at], results[len(results)-1]
 	_, refused := wait.Err.(wire.Refusal)
 	switch {
-	case result.Err != nil || x.wait == 0:
+	case result.Err != nil || !x.hasWait():
 	case refused:
 		unconfirmed = &ReplicationError{Want: s.opts.Replicas, Refusal: s.translate(wait.Err)}
 	case wait.Err != nil: // Only its text is kept, so that a slow WAIT does not count as a silent connection.

@@ -91,7 +91,7 @@ func (r *replicated) tryTogether(holds ...string) map[string]error {
 	for i, hold := range holds {
 		calls = append(calls, func() { errs[i] = r.try(r.confirming, holdOf(hold, time.Minute)) })
 	}
-	r.server.TogetherWithWait(calls...)
+	r.server.Together(calls...)
 	byHold := map[string]error{}
 	for i, hold := range holds {
 		byHold[hold] = errs[i]
@@ -219,7 +219,7 @@ func TestMergedMinimumHoldsWaitForReplicas(t *testing.T) {
 					errs[i] = r.confirming.Release(t.Context(), holdOf(hold, time.Minute), driver.End{Keep: time.Hour})
 				})
 			}
-			r.server.TogetherWithWait(calls...)
+			r.server.Together(calls...)
 			for _, err := range errs {
 				if err == nil || errors.Is(err, driver.ErrNotHeld) {
 					t.Fatalf("VIOLATION: the release of a minimum hold that no replica has: %v", err)

@@ -267,7 +267,7 @@ func (s *Server) attempt(ctx context.Context, x *exchange, m mode, limit timeLim
 	cmd.Renewal = x.Priority == Renewal
 	var result wire.Result
 	var unconfirmed error
-	if x.wait > 0 || x.pipeline {
+	if x.hasWait() || x.pipeline {
 		result, unconfirmed = s.pipelineWithWait(ctx, x, cmd, limit)
 	} else {
 		via := route{key: firstKey(cmd.Keys), priority: x.Priority}

@@ -126,7 +126,7 @@ func (s *Server) command(x *exchange, m mode) wire.Command {
 		}
 		keys, flags = append(keys, x.receipt), receiptFlags[m]
 	}
-	if x.wait > 0 {
+	if x.hasWait() {
 		flags += "w"
 	}
 	// A cluster node runs a script on a migrating slot if it has all its keys, and aborts it at the first command on a
