@@ -30,7 +30,7 @@ func (c *client) Pool(_ context.Context, key string, use wire.Use) string {
 	return "server"
 }
 
-// doPooled sends a command on a connection of the pool. charged says that it has taken a unit of the budget.
+// doPooled sends a command on a connection of the pool. charged says that it has taken a credit of the budget.
 func (c *client) doPooled(ctx context.Context, cmd rueidis.Completed, charged bool) wire.Result {
 	sent := driver.Now()
 	result := c.result(c.Client.Do(ctx, cmd))

@@ -30,20 +30,18 @@ import (
 // address moved. It is then distrusted.
 //
 // In a cluster the pool rarely has an idle connection to the right node. So there a renewal stays on the shared connection
-// while that responds, however late.
+// while that responds, however slowly.
 
 const (
 	avoidSharedFor = 15 * time.Second // longer than rueidis takes to notice a dead connection by its own PING
 	incidentGap    = 5 * time.Second  // a timeout after so long without one begins a new incident
 
-	minOvertaking   = 500 * time.Millisecond // by which the pool must respond first to show that it has another server
-	respondsLateFor = time.Second            // after the response to an abandoned command
+	minOvertaking = 500 * time.Millisecond // by which the pool must respond first to show that it has another server
+	onlySlowFor   = time.Second            // after the response to a command whose caller had left
 
-	// The budget of commands that the pool has not responded to. On a server that stalls for 10 s, 16 + 10 commands
-	// take a new connection.
-	poolBudget, poolBudgetRefill = wire.MaxInFlight, time.Second
+	poolBudget, poolBudgetRefill = wire.MaxInFlight, time.Second // see budget
 
-	// Of the commands in flight, only so many of the oldest are checked for having been abandoned.
+	// Of the commands in flight, only so many of the oldest are checked for a caller that has left.
 	maxChecked = 64
 )
 
@@ -52,12 +50,25 @@ type router struct {
 	mu           sync.Mutex
 	suspectedAt  driver.Instant
 	distrustedAt driver.Instant
-	lateAt       driver.Instant // when the oldest command in flight last had a response after it was abandoned
+	slowAt       driver.Instant // when the oldest command in flight last had a response after its caller had left
 	probing      bool           // a probe is on the shared connection, which stays suspected meanwhile
 	inFlight     list.List      // each a *sharedCommand, oldest first
 	unanswered   bool           // nothing has had a response there since a command has ended without one
-	budgetFullAt driver.Instant
+	budget       budget
 }
+
+// budget limits the commands that the pool has not responded to. It has up to poolBudget credits, and regains one in each
+// poolBudgetRefill. So on a server that stalls for 10 s, 16 + 10 commands take a new connection. The zero value is full.
+type budget struct {
+	fullAt driver.Instant // after 3 credits were taken at once, it is 3 s from now
+}
+
+func (b *budget) hasCredit() bool {
+	return b.fullAt.Sub(driver.Now()) <= (poolBudget-1)*poolBudgetRefill
+}
+func (b *budget) take()   { b.fullAt = max(b.fullAt, driver.Now()).Add(poolBudgetRefill) }
+func (b *budget) refund() { b.fullAt = b.fullAt.Add(-poolBudgetRefill) }
+func (b *budget) reset()  { b.fullAt = 0 }
 
 // sharedCommand is a command in flight on the shared connection.
 type sharedCommand struct {
@@ -66,7 +77,7 @@ type sharedCommand struct {
 	due  driver.Instant // if the pool has overtaken it: until when the same server would respond to it too
 }
 
-func (c *sharedCommand) abandoned() bool { return c.ctx.Err() != nil }
+func (c *sharedCommand) callerLeft() bool { return c.ctx.Err() != nil }
 
 // suspect follows a timeout, and reports whether a probe is to be sent. probeEnded must then follow.
 //
@@ -76,7 +87,8 @@ func (r *router) suspect() (probe bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !within(r.suspectedAt, incidentGap) {
-		r.unanswered, r.budgetFullAt = true, 0
+		r.unanswered = true
+		r.budget.reset()
 	}
 	r.suspectedAt = driver.Now()
 	probe = r.unanswered && !r.probing
@@ -96,7 +108,7 @@ func (r *router) probeEnded() {
 func (r *router) poolResponded(sent driver.Instant) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.budgetFullAt = 0 // The pool works, so all commands may use it.
+	r.budget.reset() // The pool works, so all commands may use it.
 	if r.inFlight.Len() == 0 {
 		return
 	}
@@ -134,19 +146,19 @@ func (r *router) endShared(e *list.Element, err error) {
 	if r.unanswered {
 		return
 	}
-	if wasOldest && command.abandoned() {
-		r.lateAt = driver.Now()
+	if wasOldest && command.callerLeft() {
+		r.slowAt = driver.Now()
 	}
 	if command.due != 0 && driver.Now() > command.due {
 		r.distrustedAt = driver.Now()
 	}
 }
 
-// onlySlow reports whether the shared connection has just responded to an abandoned command, and is not distrusted.
+// onlySlow reports whether the shared connection has just responded to a command whose caller had left, and is not distrusted.
 func (r *router) onlySlow() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return within(r.lateAt, respondsLateFor) && !within(r.distrustedAt, avoidSharedFor)
+	return within(r.slowAt, onlySlowFor) && !within(r.distrustedAt, avoidSharedFor)
 }
 
 func responded(err error) bool {
@@ -162,17 +174,18 @@ func (r *router) wouldPool(use wire.Use) bool {
 	return pooled
 }
 
-// route is wouldPool for a command that is about to be sent. charged says that it has taken a unit of the budget.
+// route is wouldPool for a command that is about to be sent. charged says that it has taken a credit of the budget.
 func (r *router) route(use wire.Use) (pooled, charged bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	pooled, charged = r.routeLocked(use)
 	if charged {
-		r.budgetFullAt = max(r.budgetFullAt, driver.Now()).Add(poolBudgetRefill)
+		r.budget.take()
 	}
 	return pooled, charged
 }
 
+// routeLocked is the table at the top of this file.
 func (r *router) routeLocked(use wire.Use) (pooled, charged bool) {
 	switch {
 	case within(r.distrustedAt, avoidSharedFor):
@@ -182,15 +195,15 @@ func (r *router) routeLocked(use wire.Use) (pooled, charged bool) {
 	case use != wire.ForCommand:
 		return true, false
 	}
-	hasBudget := r.budgetFullAt.Sub(driver.Now()) <= (poolBudget-1)*poolBudgetRefill
-	return hasBudget, hasBudget
+	hasCredit := r.budget.hasCredit()
+	return hasCredit, hasCredit
 }
 
-// refund returns a unit to the budget.
+// refund returns a credit to the budget.
 func (r *router) refund() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.budgetFullAt = r.budgetFullAt.Add(-poolBudgetRefill)
+	r.budget.refund()
 }
 
 func (r *router) suspectedLocked() bool { return r.probing || within(r.suspectedAt, avoidSharedFor) }
@@ -201,7 +214,7 @@ func (r *router) owesResponseLocked() bool {
 	}
 	e := r.inFlight.Front()
 	for checked := 0; e != nil && checked < maxChecked; checked++ {
-		if e.Value.(*sharedCommand).abandoned() {
+		if e.Value.(*sharedCommand).callerLeft() {
 			return true
 		}
 		e = e.Next()
