@@ -40,7 +40,7 @@
 // request for the TTL, less 1 % and 2 ms for clock drift. If a member cannot raise tokens, all tokens are 0.
 //
 // A Redis member stores a token for a free mutex together with its vote. If all members have thereby stored the same
-// one, there is no write-back, and the acquisition takes one round trip. docs/redlock.md says when that is so.
+// one, there is no write-back, and the acquisition takes one round trip. docs/internals/redlock.md says when.
 //
 // A renewal that a majority confirms also restores the hold at the other members. A hold that a majority does not have
 // is lost even if it could be restored, because it may have been force-released. Its remaining votes stay
@@ -61,8 +61,7 @@
 //
 // # Split votes
 //
-// A request that does not wait, and has some votes but too few, keeps them and polls the other members. Rivals with a
-// larger ID give way to it; for a semaphore, those with the votes of later members do. It is [driver.ErrHeld] if the votes
-// that it lacks are not released within 200 ms, or ten round trips if that is longer. That time is at most
-// [Options.NodeTimeout], and two thirds of what the request's context allows.
+// Simultaneous requests that do not wait can each get some votes, but too few. One of them is then granted, and the
+// others are [driver.ErrHeld]. Settling that can add about 200 ms to a call, or ten round trips if that is longer.
+// docs/internals/redlock.md has the rules.
 package redlock

@@ -50,6 +50,14 @@ func (c *claim) awaitsUnanimityLocked(due func(driver.Instant) bool) bool {
 }
 
 // clocks estimates the members' clocks from their votes. It does not use the local wall clock.
+//
+// An estimate must not be ahead of its clock, or the member declines the offer. So it assumes that the clock was read
+// only when the response arrived, and that it runs slowly. For example, in microseconds:
+//
+//	a response arrives at the instant     1,000,000   slowMicros is 999,000
+//	it has the member's clock             5,000,000   base is 4,001,000
+//	two seconds later, at the instant     3,000,000   slowMicros is 2,997,000
+//	the clock shows at least              6,998,000
 type clocks struct {
 	mu       sync.Mutex
 	readings []reading // by member
@@ -73,8 +81,9 @@ func (c *clocks) record(m *member, clock int64, sent, received driver.Instant) {
 	defer c.mu.Unlock()
 	r := &c.readings[m.index]
 	base := clock - slowMicros(received)
-	setBack := r.base+slowMicros(sent) > clock
-	if !r.known || base > r.base || setBack { // otherwise an earlier response was faster
+	closer := base > r.base                    // This response was faster than the earlier ones.
+	setBack := r.base+slowMicros(sent) > clock // The old estimate was ahead of the clock even before it was read.
+	if !r.known || closer || setBack {
 		r.base = base
 	}
 	r.known = true
@@ -103,8 +112,10 @@ func (c *claim) ballotLocked(v *voter) ballot.Ballot {
 	return ballot.Ballot{Offer: c.attempt.offer, Span: c.attempt.span}
 }
 
-// requestVote sends the ballot to a member that can take it, and otherwise a plain request. offered is the last offer to
-// that member. A lost copy of a request may have taken it, and without the member's clock that vote has no proposal.
+// requestVote sends the ballot to a member that can take it, and otherwise a plain request.
+//
+// offered is the last offer to that member. A member that takes an offer counts as having proposed its clock. If a lost
+// copy of the request has taken it, the response has the token but no clock, and the vote cannot be counted.
 func requestVote(ctx context.Context, place driver.Place, b *ballot.Ballot, offered int64) (g driver.Grant, err error) {
 	p, takesBallots := place.(ballot.Place)
 	if takesBallots && b.Span > 0 {
@@ -112,7 +123,8 @@ func requestVote(ctx context.Context, place driver.Place, b *ballot.Ballot, offe
 	} else {
 		g, err = place.Try(ctx, 1)
 	}
-	if err == nil && takesBallots && offered != 0 && g.Token == offered && b.Last == 0 {
+	tookOffer := err == nil && takesBallots && offered != 0 && g.Token == offered
+	if tookOffer && !b.HasClock() {
 		return driver.Grant{}, errNoClock
 	}
 	return g, err
@@ -120,7 +132,7 @@ func requestVote(ctx context.Context, place driver.Place, b *ballot.Ballot, offe
 
 // readBallot adds to the reply to a vote what the member has done besides voting.
 func (d *Driver) readBallot(m *member, b *ballot.Ballot, r *reply) {
-	if b.Last != 0 {
+	if b.HasClock() {
 		d.clocks.record(m, b.Clock, r.vote.sent, driver.Now())
 		r.raised, r.vote.clock = b.Last, b.Clock
 		r.unsafe = d.checkRun(m, r.vote.sent, b.RunID, b.Uptime)

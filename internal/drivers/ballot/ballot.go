@@ -24,8 +24,11 @@ type Ballot struct {
 	// Span is how many tokens the quorum needs.
 	Span int
 
-	Last   int64         // the member's later tokens are larger; 0: it has only done Try, and what follows is not set
+	Last   int64         // the member's later tokens are larger
 	Clock  int64         // the member's, in microseconds since 1970
 	RunID  string        // as from Incarnation
 	Uptime time.Duration // as from Incarnation
 }
+
+// HasClock reports whether the member has set the results. Otherwise it has only done Try.
+func (b *Ballot) HasClock() bool { return b.Last != 0 }
