@@ -72,7 +72,11 @@ func (c *conn) lookForPrimary(ctx context.Context) *conn {
 
 const lostLocks = "a crash of the server gives away locks that it had granted, while their holders still work"
 
+// cannotTell adds a check that could not run. It advises no privileges if the server has not responded.
 func cannotTell(l *checkup.List, check, remedy string, why any) {
+	if err, failed := why.(error); failed && remedy == morePrivileges {
+		remedy = checkup.Remedy(err, remedy)
+	}
 	l.Warn(check, remedy, "cannot tell: %v", why)
 }
 
