@@ -6,6 +6,7 @@ var groups = map[string][]step{
 		{noServers: true, omit: "TestMetricsPassPromtool", packages: `./... ./test/sqllock ./cronlock/... ./admin
 			./cmd/pawl/internal/cli ./cmd/pawl/internal/console ./cmd/pawl/internal/top`},
 		{noServers: true, module: "test/sim", packages: ".", run: "TestRedisModelConforms"},
+		{noServers: true, packages: "./sqllock/internal/location", run: dsnTests},
 		{noServers: true, packages: "./cmd/pawl ./cmd/pawl/internal/seckill",
 			run: "TestScripts TestCrowdLosesNoUpdate TestSaleWithoutOneBuyerTooMany TestVerdicts TestBadFlags"},
 	},
@@ -17,6 +18,7 @@ var groups = map[string][]step{
 	"test-load": { // The first step mostly waits. test-redislock has the other faults and clients of Redis.
 		{flags: "-p=3", packages: "./etcdlock/integration/load ./sqllock/integration/load ./zklock/integration/load"},
 		{packages: "./redislock/goredis/integration/slow", run: "TestLoadLevelsOff/Open/(slow|.*stall)"},
+		{noServers: true, packages: "./s3lock", run: "TestLoadLevelsOff"}, // make test has that of Kubernetes.
 	},
 	"test-operations": {{packages: "./test/admin ./test/otel/metrics", run: "TestOpenPagesEqualFreshOnes TestAlert.*"}},
 	"race-core":       {{noServers: true, race: true, packages: ". ./internal/tests/spec ./memlock ./redlock ./fence ./idempotency"}},
@@ -98,6 +100,7 @@ var groups = map[string][]step{
 		// The limits on load are those of a current go-redis. The oldest opens up to five times as many connections.
 		{module: "redislock/goredis", packages: "./...", omit: ".*Conformance.* .*Client.* TestLoadLevelsOff/go-redis"},
 		{module: "sqllock", packages: "./integration/server", run: "TestConformance"},
+		{noServers: true, module: "sqllock", packages: "./internal/location", run: dsnTests},
 		{module: "etcdlock", packages: ".", run: "TestConformance"},
 		{module: "s3lock", packages: "./integration/conda", run: "TestSeaweedFS/(Probe|Errors|Responses|Cleanup|Pages|Rotation|Race)"},
 		{noServers: true, module: "admin", packages: "./..."},
@@ -132,6 +135,7 @@ var groups = map[string][]step{
 
 const (
 	docTests       = "TestPages.* TestExcerptsMatchTheirSource TestRunPage TestChinesePages TestReadmeProgram"
+	dsnTests       = "TestDSNsAreReadAsByTheirLibrary TestDeliberateDifferences"
 	rootTests      = "TestOtherUser.*"
 	notSimulations = "TestRedisModelConforms TestReplay TestSearch"
 	notMySQL       = "(?i:postgres|pgbouncer|sqlite).*"
