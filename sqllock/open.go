@@ -22,6 +22,9 @@ import (
 //	                                              ?tls=true, and ?socket=/run/mysqld/mysqld.sock
 //	sqlite:///var/lib/app/app.db                  a file by its absolute path; sqlite:app.db is a relative one
 //
+// Open also takes a DSN of pgx, pgxpool or go-sql-driver/mysql, such as "host=db dbname=shop TimeZone=UTC" or
+// "app:password@tcp(db)/shop". It ignores the parameters of pgxpool.
+//
 // The certificate of a server on another machine is verified, unless sslmode or tls says otherwise: a URL without them
 // means sslmode=verify-full or tls=true. The trusted authorities are the system's, or those in the file that the
 // environment variable SSL_CERT_FILE names.

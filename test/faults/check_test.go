@@ -116,8 +116,8 @@ func TestInconclusiveTrialSupportsNoClaim(t *testing.T) {
 	}
 	dir := t.TempDir()
 	pages := map[string][]string{
-		"guarantees.md":        {"| no fault | K | K |", "| no fault | leases survive | sentinel |", "callers are served | etcd |"},
-		"internals/torture.md": {"2 of 6 trials", " processors, "},
+		"guarantees.md":        {"| no fault | K | K |"},
+		"internals/torture.md": {"2 of 6 trials", " processors, ", "| no fault | leases survive | sentinel |", "callers are served | etcd |"},
 	}
 	empty := fstest.MapFS{}
 	for name := range pages {
