@@ -29,7 +29,7 @@ type Options = struct {
 	//
 	// A hold then survives a failover to any replica that confirmed it. That is not consensus: docs/redis.md says what
 	// can still be lost. Each acquisition takes a round trip to the replicas longer, and without enough replicas nothing
-	// is granted. Acquisitions that share a script also share one WAIT, with the longest of their timeouts.
+	// is granted. Acquisitions that share a script also share one WAIT.
 	//
 	// The default is 0: a failover may lose the latest holds. For a primary with two replicas, 1 is advised.
 	Replicas int

@@ -131,8 +131,8 @@ func findBatch(batches []*batch, r *Request) *batch {
 	for _, b := range batches {
 		first := b.first()
 		// The script divides its keys evenly among the requests, and gets their common arguments only once.
-		sameShape := first.Script == r.Script && len(first.Keys) == len(r.Keys) && first.hasWait() == r.hasWait()
-		if sameShape && len(b.members) < maxMerged && slices.Equal(first.Args[own:], r.Args[own:]) {
+		sameShape := first.Script == r.Script && len(first.Keys) == len(r.Keys)
+		if sameShape && similarWaits(first.wait, r.wait) && len(b.members) < maxMerged && slices.Equal(first.Args[own:], r.Args[own:]) {
 			return b
 		}
 	}
@@ -306,7 +306,7 @@ func (s *Server) sendOne(ctx context.Context, r *Request, deadline time.Time) (R
 }
 
 // combine returns the request that a mergeable script takes for these, and their latest deadline. Server.command adds
-// their number to its arguments. It has the longest of their WAITs, so that a caller in a hurry fails no other.
+// their number to its arguments. It has the longest of their WAITs: see similarWaits.
 func combine(members []*pending) (all Request, deadline time.Time) {
 	first := members[0]
 	own, n := first.Script.perRequest, len(members)

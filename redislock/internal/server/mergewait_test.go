@@ -53,35 +53,38 @@ func echoRequest(i int, ttl time.Duration) Request {
 	return Request{Script: echoScript, Keys: []string{arg}, Args: []string{arg}, Timeout: ttl, Replicate: true}
 }
 
-func TestSharedWaitIsTheLongestOfItsRequests(t *testing.T) {
+// No caller's WAIT is shorter than alone, and each has its response before its deadline.
+func TestOnlySimilarWaitsAreShared(t *testing.T) {
 	const ms, none = time.Millisecond, time.Hour
 	type caller struct{ ttl, deadline time.Duration }
 	for name, c := range map[string]struct {
 		callers []caller
-		want    time.Duration
+		want    []time.Duration
 	}{
-		"the first has a shorter TTL":      {[]caller{{time.Second, none}, {5 * time.Second, none}}, 500 * ms},
-		"the first has a shorter deadline": {[]caller{{time.Minute, 20 * ms}, {time.Minute, none}}, time.Second},
-		"all have short deadlines":         {[]caller{{time.Minute, 300 * ms}, {time.Minute, 400 * ms}}, 200 * ms},
+		"similar TTLs":      {[]caller{{9 * time.Second, none}, {time.Minute, none}}, []time.Duration{1000 * ms}},
+		"similar deadlines": {[]caller{{time.Minute, 340 * ms}, {time.Minute, 400 * ms}}, []time.Duration{200 * ms}},
+		"a short TTL":       {[]caller{{time.Second, none}, {5 * time.Second, none}}, []time.Duration{100 * ms, 500 * ms}},
+		"a short deadline":  {[]caller{{time.Minute, 500 * ms}, {time.Minute, none}}, []time.Duration{250 * ms, 1000 * ms}},
 	} {
-		synctest.Test(t, func(t *testing.T) {
-			s, client := newStalledServer(t)
-			var calls []func()
-			for i, caller := range c.callers {
-				calls = append(calls, func() {
-					ctx, cancel := context.WithTimeout(t.Context(), caller.deadline)
-					defer cancel()
-					_, err := s.Do(ctx, echoRequest(i, caller.ttl))
-					_, unconfirmed := errors.AsType[*ReplicationError](err)
-					if err == nil || unconfirmed != (caller.deadline > c.want) {
-						t.Errorf("%s: caller %d got %v", name, i, err)
-					}
-				})
-			}
-			s.Together(calls...)
-			if !slices.Equal(client.waits, []time.Duration{c.want}) {
-				t.Errorf("%s: the timeouts of WAIT are %v, want one of %v", name, client.waits, c.want)
-			}
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s, client := newStalledServer(t)
+				var calls []func()
+				for i, caller := range c.callers {
+					calls = append(calls, func() {
+						ctx, cancel := context.WithTimeout(t.Context(), caller.deadline)
+						defer cancel()
+						_, err := s.Do(ctx, echoRequest(i, caller.ttl))
+						if _, unconfirmed := errors.AsType[*ReplicationError](err); !unconfirmed {
+							t.Errorf("caller %d got %v", i, err)
+						}
+					})
+				}
+				s.Together(calls...)
+				if !slices.Equal(client.waits, c.want) {
+					t.Errorf("the timeouts of WAIT are %v, want %v", client.waits, c.want)
+				}
+			})
 		})
 	}
 }

@@ -46,6 +46,13 @@ func waitTimeout(ctx context.Context, timeout time.Duration) time.Duration {
 	return wait
 }
 
+// similarWaits reports whether a request may join a batch, by its own WAIT and that of the batch's first request. They
+// may differ by a quarter. A request without a WAIT therefore joins only others without one.
+//
+// A batch waits for the longest of them, so no request has less time than alone. That is at most 1.25 × 1.25 times the
+// shortest, which is at most half of its caller's time. So the response still comes before every caller's deadline.
+func similarWaits(a, b time.Duration) bool { return 4*max(a, b) <= 5*min(a, b) }
+
 // checkIdlePipeline sends a read on the pipeline path after a second without WAIT. A dead connection is noticed sooner
 // that way than by a request which may block.
 func (s *Server) checkIdlePipeline(ctx context.Context, r *Request, deadline time.Time) {
