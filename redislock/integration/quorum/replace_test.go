@@ -26,6 +26,17 @@ func TestDocumentedReplacementOfAMember(t *testing.T) {
 	s := servers(t, 3)
 	old := process(s...)
 	held := locktest.Lock(t, old, "held")
+	runs := 0
+	runOnce := func(locks *pawl.Client) {
+		_, err := pawl.Once(t.Context(), locks, "report", time.Hour, func(context.Context) (int, error) {
+			runs++
+			return runs, nil
+		})
+		if err != nil || runs != 1 {
+			t.Errorf("%sOnce has run %d times: %v", testkit.ViolationIf(runs > 1), runs, err)
+		}
+	}
+	runOnce(old)
 	bare := lockWithout(t, old, s[1], "bare majority")
 
 	steps := redisadvice.Follow(t, "../../../docs/redlock.md", "Replace a member")
@@ -42,6 +53,7 @@ func TestDocumentedReplacementOfAMember(t *testing.T) {
 			t.Errorf("VIOLATION: %q has two holders", name)
 		}
 	}
+	runOnce(deployed)
 	granted := 0
 	for i := range 100 {
 		holders := tryAtOnce(t.Context(), fmt.Sprint("order:", i), old, deployed)
