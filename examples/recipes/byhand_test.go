@@ -57,7 +57,7 @@ func TestRunByHandOverlapsNoTick(t *testing.T) {
 
 				time.Sleep(6 * time.Minute)
 				if err := BackUpNow(ctx, operator, backup); !errors.Is(err, pawl.ErrHeld) {
-					t.Errorf("during a tick: %v, want ErrHeld", err)
+					t.Errorf("VIOLATION: during a tick: %v, want ErrHeld", err)
 				}
 				time.Sleep(50 * time.Minute)
 				if err := BackUpNow(ctx, operator, backup); err != nil {
