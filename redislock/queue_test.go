@@ -153,6 +153,10 @@ func TestThousandWaitersDoNotPoll(t *testing.T) {
 			})
 		}
 		wg.Wait()
+		// A holder subscribes after 100 ms, and then checks its hold once. A fast machine gets here before that.
+		testkit.Eventually(t, "the holder's check", func() bool {
+			return commands(t, text(t, raw, "INFO", "commandstats"))["hexists"] > 0
+		})
 		clients := text(t, raw, "CLIENT", "LIST", "TYPE", "pubsub")
 		if n := strings.Count(clients, "\n"); n != 2 {
 			t.Errorf("%d names: %d connections listen, 1 for each process should do:\n%s", names, n, clients)

@@ -196,7 +196,7 @@ func TestForgottenConnectionsInACluster(t *testing.T) {
 }
 
 // A primary needs no replicas until it has slots. go-redis lists such a node, and rueidis does not.
-func TestExamineBesideAPrimaryWithoutSlots(t *testing.T) {
+func TestPrimaryWithoutSlotsPassesExamine(t *testing.T) {
 	t.Parallel()
 	c := redistest.NewCluster(t, 1, true, 60_000)
 	added := locktest.AddPrimary(t, c, "--min-replicas-to-write", "1")

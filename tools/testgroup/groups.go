@@ -158,5 +158,5 @@ const (
 		TestExclusionWith.* TestExclusionBehind.* TestPermanentErrorsEndLockAtOnce TestServiceWithoutAdminCommands
 		TestLocksFollowAnAddress.* TestStale.* TestRefusedWaitLeavesNoHold TestResentReleaseReportsNoLoss
 		TestExamine.* ` + redisWaits
-	redisCluster = "TestSlotsBehindOneAddress TestHoldsSurviveMigrationAndPlannedFailover TestDeadPrimaryWith.*"
+	redisCluster = "TestSlotsBehindOneAddress TestHoldsSurviveMigrationAndPlannedFailover TestDeadPrimaryWith.* TestPrimaryWithoutSlots.*"
 )

@@ -47,11 +47,15 @@ func start(t *testing.T) string {
 		t.Fatalf("%v (run make deps-conda)", err)
 	}
 	t.Cleanup(server.Kill)
-	err = server.Await(func() error {
+	err = server.Await(func() error { // While it starts, it can accept a connection and reset it.
 		c, err := net.Dial("tcp", addr)
-		if err == nil {
-			c.Close()
+		if err != nil {
+			return err
 		}
+		defer c.Close()
+		c.SetDeadline(time.Now().Add(time.Second))
+		fmt.Fprint(c, "PING\r\n")
+		_, err = c.Read(make([]byte, 1))
 		return err
 	})
 	if err != nil {
