@@ -117,3 +117,17 @@ func TestJobRunsAtTheEndOfEachMonth(t *testing.T) {
 		}
 	})
 }
+
+func TestPlansCanBeCompared(t *testing.T) {
+	names := map[pawl.Plan]string{}
+	for _, expression := range []string{"0 3 * * *", "0 3 L * *", "0 3 * * friL"} {
+		p, err := cronlock.Parse(expression)
+		if err != nil {
+			t.Fatal(err)
+		}
+		names[p] = expression
+	}
+	if len(names) != 3 {
+		t.Errorf("three plans are %d keys", len(names))
+	}
+}

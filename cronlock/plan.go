@@ -68,7 +68,7 @@ func parse(spec string) (pawl.Plan, error) {
 	if c.Next(time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)).IsZero() {
 		return nil, errors.New("it is never due: none of its months has such a day")
 	}
-	return plan.Cron{Plan: zoned{c, loc}, Expression: strings.Join(fields, " "), Zone: loc}, nil
+	return plan.Cron{Plan: zoned{&c, loc}, Expression: strings.Join(fields, " "), Zone: loc}, nil
 }
 
 // cutZone removes a leading CRON_TZ= or TZ= from fields. Without one the zone is UTC.

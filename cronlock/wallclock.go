@@ -5,7 +5,7 @@ import "time"
 // zoned is a cron schedule in a time zone whose clocks may change. robfig/cron loses and repeats ticks at such changes,
 // so it only computes readings of a wall clock, on a calendar without changes.
 type zoned struct {
-	calendar calendar
+	calendar *calendar      // a pointer, so that plans can be compared
 	loc      *time.Location // time.Local means the zone of Next's argument, as in package cron
 }
 
