@@ -42,6 +42,7 @@ func TestNormalize(t *testing.T) {
 
 		`host=h port = 1 user=u password='a \'b' dbname=db ssl=x`: "postgres://u:a%20%27b@h:1/db?ssl=x",
 		"host=/run/postgresql dbname=db":                          "postgres:///db?host=%2Frun%2Fpostgresql",
+		"host=%2Ftmp dbname=db":                                   "postgres://%2Ftmp/db",
 		"app.x=it's user=u TimeZone=UTC":                          "postgres://u@/?TimeZone=UTC&app.x=it%27s",
 		"postgres://u:p?#@h:/db?role=a@b":                         "postgres://u:p%3F%23@h/db?role=a%40b",
 		"postgres://u@v:p@:1/db":                                  "postgres://u%40v:p@/db?port=1",
@@ -59,18 +60,22 @@ func TestNormalize(t *testing.T) {
 		}
 	}
 	for raw, want := range map[string]string{
-		" \r":                                 "empty",
-		`""`:                                  "empty",
-		`"redis://:s3cret@h`:                  "quote",
-		"REDIS_URL=redis://:s3cret@h":         "only the URL",
-		"Host=h;Password=s3cret":              "only the URL",
-		"user=u;password=s3cret":              "only the URL",
-		"database=u:s3cret@tcp(h)/db":         "only the URL",
-		"addr=h:6379 password=s3cret":         "only the URL",
-		"host=h password='s3cret":             "only the URL",
-		"redis-cli -a s3cret -u redis://h":    "scheme",
-		"redis://:s3cret@h x":                 "whitespace",
-		"redis://" + strings.Repeat("x", 1e5): "limit",
+		" \r":                                       "empty",
+		`""`:                                        "empty",
+		`"redis://:s3cret@h`:                        "quote",
+		"REDIS_URL=redis://:s3cret@h":               "only the URL",
+		"Host=h;Password=s3cret":                    "only the URL",
+		"user=u;password=s3cret":                    "only the URL",
+		"user=u,password=s3cret,host=h":             "only the URL",
+		"user=u&password=s3cret":                    "only the URL",
+		"host=h,user=u,password=s3cret":             "only the URL",
+		"host=h user= password=s3cret TimeZone=UTC": "only the URL",
+		"database=u:s3cret@tcp(h)/db":               "only the URL",
+		"addr=h:6379 password=s3cret":               "only the URL",
+		"host=h password='s3cret":                   "only the URL",
+		"redis-cli -a s3cret -u redis://h":          "scheme",
+		"redis://:s3cret@h x":                       "whitespace",
+		"redis://" + strings.Repeat("x", 1e5):       "limit",
 	} {
 		_, err := Parse(raw)
 		if !errors.Is(err, driver.ErrInvalid) || !strings.Contains(err.Error(), want) ||

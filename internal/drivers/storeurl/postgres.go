@@ -31,11 +31,12 @@ func fromKeywords(s string) (string, bool) {
 		s = rest
 	}
 	host := u.Params.Get("host")
-	if !selectsPostgres(u.Params) || strings.Contains(host, ";") {
+	if !selectsPostgres(u.Params) || strings.Contains(host, ";") || hidesPassword(u.Params) {
 		return "", false
 	}
 	u.User, u.Password, u.Path = u.Take("user"), u.Take("password"), "/"+u.Take("dbname")
-	if host != "" && !parameterHostPattern.MatchString(host) {
+	isEscapedSocket := strings.HasPrefix(strings.ToUpper(host), "%2F") // as in a URL; pgx would look it up as a name
+	if isEscapedSocket || host != "" && !parameterHostPattern.MatchString(host) {
 		u.Params.Del("host")
 		u.Hosts = []string{strings.TrimSuffix(net.JoinHostPort(host, u.Take("port")), ":")}
 	}
@@ -53,6 +54,14 @@ func selectsPostgres(settings url.Values) bool {
 	return slices.ContainsFunc([]string{"database", "user", "port", "sslmode"}, func(keyword string) bool {
 		// Errors would show the password of "database=app:password@tcp(host)/shop" or "user=app;password=…".
 		return settings.Has(keyword) && !strings.ContainsAny(settings.Get(keyword), ":;")
+	})
+}
+
+// hidesPassword reports whether a password has become a part of a value that errors show. That follows a wrong separator,
+// as in "user=app,password=…", or an empty value, as in "user= password=…".
+func hidesPassword(settings url.Values) bool {
+	return slices.ContainsFunc([]string{"host", "port", "user", "dbname", "database"}, func(keyword string) bool {
+		return strings.Contains(strings.ToLower(settings.Get(keyword)), "password=")
 	})
 }
 

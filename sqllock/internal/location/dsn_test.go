@@ -51,6 +51,7 @@ var differences = []difference{
 		outcome: "@ as %40", pattern: `@\w*(\(.*\))?/a@b`},
 	{why: "without an address, so may one in a parameter", example: "u:p@/" + secret + "?@a=1", outcome: "@ as %40",
 		pattern: `@\w*(\(\))?/[^/]*\?[^/]*@[^/]*$`},
+	{why: "a user with password= follows a wrong separator", example: "user=u,password=" + secret, outcome: "only the URL"},
 	{why: "a value with :// is a misplaced URL", example: "dbname=postgres://u:" + secret + "@h", outcome: "only the URL"},
 
 	// These are usually mistakes, or mean another backend.
@@ -63,6 +64,9 @@ var differences = []difference{
 	{why: "a user is called like a scheme with a path", example: "file:" + secret + "@tcp(h)/shop", outcome: `scheme "file"`},
 	{why: "a password that begins with // makes a URL", example: "u://" + secret + "@tcp(h)/shop", outcome: `scheme "u"`,
 		pattern: `^[\w.]+://` + secret},
+
+	// Released versions of pawl read these so.
+	{why: "an escaped host is the directory of a socket", example: "host=%2Ftmp", outcome: "/tmp"},
 
 	// A URL of pawl cannot express these.
 	{why: "a network that the program has registered", example: "u:" + secret + "@cloudsql(p:r:i)/shop", outcome: "sqllock.New"},

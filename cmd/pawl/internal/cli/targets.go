@@ -39,12 +39,15 @@ func cutName(arg string) (name, url string) {
 	if !ok || strings.ContainsAny(name, ":/?") {
 		return "", arg
 	}
-	isDSN := backend.Kind(arg) != ""
-	isNamed := backend.Kind(url) != "" && !slices.Contains(freeTextKeywords, name)
-	if isDSN && !isNamed && !backend.IsURL(url) {
-		return "", arg
+	if backend.Kind(arg) == "" || backend.IsURL(url) {
+		return name, url
 	}
-	return name, url
+	// The whole argument is a DSN of libpq. It has a name only if the rest is one too. The rest may look like a DSN of
+	// MySQL by chance, as in "host=db password=a@/b".
+	if backend.Kind(url) == "postgres" && !slices.Contains(freeTextKeywords, name) {
+		return name, url
+	}
+	return "", arg
 }
 
 // freeTextKeywords are keywords of libpq whose values may look like a setting, as a password in base64 does.

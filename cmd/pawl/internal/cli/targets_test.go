@@ -14,6 +14,7 @@ func TestNameOfABackendIsToldFromAKeyword(t *testing.T) {
 		"user=app password=x":             "",
 		"password=YQ== host=h dbname=db":  "",
 		"password=YWI= host=h dbname=db":  "",
+		"host=10.0.0.5 password=x@/y":     "",
 		"main=redis://h":                  "main",
 		"password=redis://h":              "password",
 		"main=nonsense":                   "main",
