@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"slices"
 	"strings"
@@ -49,7 +50,31 @@ func (o *runOptions) checkSchedule(f *pflag.FlagSet) error {
 	}
 	var err error
 	o.plan, err = parseSchedule(o.schedule)
-	return err
+	if err != nil || o.startWithin == 0 {
+		return err
+	}
+	if gap := shortestGap(o.plan); o.startWithin > gap {
+		return usage("run: --start-within is %s, but two ticks are only %s apart, and a later call belongs to the next "+
+			"tick. Shorten the timer's delay", console.Short(o.startWithin), console.Short(gap))
+	}
+	return nil
+}
+
+// shortestGap returns the shortest time between a few ticks of p. They are always the same ticks, so that a line which
+// works today is not refused later.
+func shortestGap(p pawl.Plan) time.Duration {
+	const samples = 32
+	shortest := time.Duration(math.MaxInt64)
+	tick := p.Next(time.Date(2001, 1, 1, 0, 0, 0, 0, time.UTC))
+	for range samples {
+		next := p.Next(tick)
+		if !next.After(tick) {
+			break
+		}
+		shortest = min(shortest, next.Sub(tick))
+		tick = next
+	}
+	return shortest
 }
 
 // parseSchedule returns the plan of a cron expression. Its default zone is the machine's.
