@@ -22,6 +22,8 @@ type entry struct {
 
 	round atomic.Pointer[activeRound] // the one that began last
 
+	watchWorks atomic.Bool // a watch has delivered an event, and has not ended since
+
 	throttle throttle // guarded by busy
 
 	renewalInDoubt bool // the last write of a renewal had an unknown outcome; guarded by busy

@@ -213,7 +213,7 @@ func (d *Driver) write(ctx context.Context, e *entry, req *request, c *change, b
 	}
 	if err != nil {
 		e.throttle.note(err)
-		if !d.keepsCachedVersion(ctx, e, req) {
+		if !e.keepsCachedVersion(ctx, req) {
 			d.invalidate(e)
 		}
 		return nil, err

@@ -39,11 +39,9 @@ func (x *execution) postponeRenewal(ctx context.Context, c *change) error {
 	return x.giveWay(c, errSlowRead)
 }
 
-// keepsCachedVersion reports whether the cached version stays in use after the write of req has failed. Without a watch it
-// does not, also because package s3lock needs a read to get rid of dead connections.
-func (d *Driver) keepsCachedVersion(ctx context.Context, e *entry, req *request) bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	timedOut, watched := ctx.Err() != nil, e.stopWatch != nil
-	return req.renews != nil && timedOut && watched
+// keepsCachedVersion reports whether the cached version stays in use after the write of req has failed. Without a watch
+// that works it does not, also because package s3lock needs a read to get rid of dead connections.
+func (e *entry) keepsCachedVersion(ctx context.Context, req *request) bool {
+	timedOut := ctx.Err() != nil
+	return req.renews != nil && timedOut && e.watchWorks.Load()
 }

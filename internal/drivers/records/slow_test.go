@@ -86,7 +86,7 @@ func TestLeaseOutlastsOneTimeoutOnASlowServer(t *testing.T) {
 	}
 }
 
-// deniedWatch is a server whose watch is not permitted, so the cached version stays in use although it is out of date.
+// deniedWatch is a server whose watch is not permitted.
 type deniedWatch struct{ *slowServer }
 
 func (deniedWatch) Watch(context.Context, string, func(records.Object)) error {
@@ -102,6 +102,26 @@ func TestRenewalOnASlowServerOutlastsAConflict(t *testing.T) {
 		s.nextLoss.Store(new(lostResponse))
 		s.slow.Store(true)
 		renewInFourAttempts(t, d, h)
+	})
+}
+
+// The server has time for a read and a write, and the lease for only two attempts. No watch replaces the cached version.
+func TestRenewalWithADeniedWatchReadsAfterATimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSlowServer(newMemory(), 100*time.Millisecond)
+		_, d := open(t, deniedWatch{s}, records.Options{})
+		h := acquire(t, d, driver.Exclusive, "a:1", 30*time.Second)
+		s.nextLoss.Store(new(lostResponse))
+		s.slow.Store(true)
+		attempt := func() error {
+			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+			defer cancel()
+			return d.Renew(ctx, []driver.Hold{h})[0]
+		}
+		if attempt() == nil {
+			t.Fatal("the first attempt had a response")
+		}
+		check(t, attempt())
 	})
 }
 

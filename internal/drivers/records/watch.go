@@ -44,7 +44,11 @@ func (d *Driver) startWatchLocked(e *entry, role listenerRole) {
 func (d *Driver) watch(ctx context.Context, e *entry) {
 	for retries := 0; ; retries++ {
 		began := time.Now()
-		err := d.watcher.Watch(ctx, e.key, func(o Object) { d.onEvent(ctx, e, o) })
+		err := d.watcher.Watch(ctx, e.key, func(o Object) {
+			e.watchWorks.Store(true)
+			d.onEvent(ctx, e, o)
+		})
+		e.watchWorks.Store(false)
 		if time.Since(began) > maxWatchBackoff {
 			retries = 0
 		}
