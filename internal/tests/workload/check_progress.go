@@ -203,16 +203,23 @@ func checkFairness(a *analysis) {
 	}
 }
 
+// rememberedStays is for how many of its caller's stays a lease that came too late shows an overload to its client.
+const rememberedStays = 64
+
 // mayLeaveQueue reports whether the guarantees allow the waiter c to have left its queue, if the lock would have reached
-// it at the given moment: it waits for a fair lock in an overload, and its deadline leaves too little time for its work.
+// it at the given moment: its client has seen an overload of the fair lock, and more than half of its time has passed.
 func (a *analysis) mayLeaveQueue(c *Call, reached Moment) bool {
 	lock := c.Step.Locks[0]
 	hasDeadline := c.Deadline || c.Step.Wait > 0
 	if lock.Kind != Fair || !hasDeadline || !errors.Is(c.Err, pawl.ErrHeld) {
 		return false
 	}
-	beganOverload := func(l *Lease) bool { return l.Done < reached && a.cameTooLateBehindQueue(l) }
-	return c.waiting().to-reached < c.Step.Work.Std() && slices.ContainsFunc(a.leases[lock.Name], beganOverload)
+	showsOverload := func(l *Lease) bool {
+		remembered := l.Done < reached && c.Began < l.Done+rememberedStays*(l.Done-l.Call.Began)
+		return l.Call.Process == c.Process && remembered && a.cameTooLateBehindQueue(l)
+	}
+	pastHalf := reached-c.Began > c.waiting().to-reached
+	return pastHalf && slices.ContainsFunc(a.leases[lock.Name], showsOverload)
 }
 
 // cameTooLateBehindQueue reports whether the caller of l left during its work, and had found several waiters ahead of it.

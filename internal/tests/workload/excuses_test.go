@@ -97,8 +97,17 @@ func TestFairWaiterMayLeaveInAnOverload(t *testing.T) {
 		change   func(h *History, leaving *Call)
 		rejected bool
 	}{
-		"its work needs more time":   {func(*History, *Call) {}, false},
-		"it has time for its work":   {func(_ *History, c *Call) { c.Step.Work = 100 * millisecond }, true},
+		"most of its time has passed": {func(*History, *Call) {}, false},
+		"most of its time is left": {func(_ *History, c *Call) {
+			c.Cancelled += 5 * time.Second
+			c.Answered, c.Ended = c.Cancelled, c.Cancelled
+		}, true},
+		"another process saw the overload": {func(h *History, _ *Call) { h.Calls[3].Process = &Process{} }, true},
+		"the overload is forgotten": {func(h *History, _ *Call) {
+			late := h.Calls[3].Leases[0]
+			late.Granted, late.Done = late.Call.Began+time.Millisecond, late.Call.Began+10*time.Millisecond
+			late.Call.Cancelled = late.Done
+		}, true},
 		"it has no deadline":         {func(_ *History, c *Call) { c.Deadline = false }, true},
 		"it gets another error":      {func(_ *History, c *Call) { c.Err = pawl.ErrUnavailable }, true},
 		"no caller was reached late": {func(h *History, _ *Call) { h.Calls[3].Cancelled = 0 }, true},
@@ -113,6 +122,7 @@ func TestFairWaiterMayLeaveInAnOverload(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			h := record(t, queued, queued, queued, tooLate, holder, leaving, next)
 			left := h.Calls[5]
+			h.Calls[3].Process = left.Process
 			left.Cancelled = h.Calls[6].Leases[0].Granted + 500*time.Millisecond
 			left.Answered, left.Ended = left.Cancelled, left.Cancelled
 			c.change(h, left)
