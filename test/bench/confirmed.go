@@ -174,7 +174,7 @@ func setAndDelete(ctx context.Context, client *redis.Client, replicas int) error
 	if wait != nil && wait.Val() == int64(0) {
 		return errors.New("no replica has confirmed SET")
 	}
-	return client.Del(ctx, name).Err()
+	return client.Del(ctx, name).Err() //pawlvet:ignore plain-del this is the peer that pawl is compared with
 }
 
 func (r *report) confirmedTable() string {

@@ -97,7 +97,7 @@ func readmeCommand(t *testing.T, repo *repository, verb string) []string {
 // checkGoRedisVersion fails if the module in dir has an older go-redis than the manual advises, or if a page has another
 // line to install goredis than the README.
 func (s *user) checkGoRedisVersion(t *testing.T, dir string, repo *repository) {
-	advice := regexp.MustCompile(`Prefer go-redis 9\.(\d+)\.0 or later`).FindStringSubmatch(repo.read("docs/redis.md"))
+	advice := regexp.MustCompile(`Use go-redis 9\.(\d+)\.0 or later`).FindStringSubmatch(repo.read("docs/redis.md"))
 	if advice == nil {
 		t.Fatal("docs/redis.md advises no version of go-redis")
 	}

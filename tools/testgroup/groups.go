@@ -78,7 +78,8 @@ var groups = map[string][]step{
 		{env: redisServer + "redis-7.2/bin/redis-server", packages: "./redislock",
 			run: "TestRoundNumbers TestDamagedCounter.* TestDocumentedACL Test.*OnTheWire"},
 		// From that version on, WAIT counts only the writes of its own connection.
-		{env: redisServer + "redis-7.2/bin/redis-server", packages: redisClients, run: redisWaits},
+		{env: redisServer + "redis-7.2/bin/redis-server", packages: "./redislock/goredis ./redislock/internal/server",
+			run: redisWaits},
 		{env: redisServer + "redis-8/bin/redis-server", packages: redisClients, run: redisScripts + redisCluster},
 		{env: redisServer + "valkey/bin/valkey-server", packages: redisClients, run: redisScripts + redisCluster},
 		{packages: "./redislock/integration/conda"},
