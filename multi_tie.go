@@ -99,7 +99,7 @@ func (s *lockSet) holdsTie(i int, got Leases) bool {
 }
 
 // acquireTied puts a lease on lock i into got, or merges it with a tied lock that has one there. It reads the lock, and
-// tries it without waiting. Only then may it wait, unless the holder could be this call.
+// tries it without waiting. It waits only after that, and only if the holder cannot be this call.
 func (s *lockSet) acquireTied(ctx context.Context, i int, got Leases, mode acquireMode) error {
 	t := s.locks[i]
 	before, err := t.observe(ctx, mode)

@@ -79,9 +79,10 @@ func (c *copies) callerHasLeft() bool {
 // applies decides:
 //
 //	the request                                 gets a copy             which costs
-//	has maxPending in flight, or has no caller  no
+//	has maxPending in flight                    no
+//	has a caller that has left                  no
 //	is refused, and has not tried all members   at once                 nothing
-//	has no budget                               after its interval      nothing
+//	is exempt from the budget                   after its interval      nothing
 //	is refused by all members                   at once                 a credit, or else the probe
 //	has no response                             as claimHedge decides   a credit, or else the probe
 func (c *copies) claimCopy(now time.Time) bool {
@@ -98,7 +99,7 @@ func (c *copies) claimCopy(now time.Time) bool {
 	return c.claimHedge(now)
 }
 
-// claimHedge is claimCopy for a request that has a budget and waits for a response. A credit pays for a hedge after the
+// claimHedge is claimCopy for a request that is subject to the budget, and waits for a response. A credit pays for a hedge after the
 // shortest interval, and the probe only after the whole one. Both wait for longer while the cluster is slow.
 func (c *copies) claimHedge(now time.Time) bool {
 	waited := now.Sub(c.lastSent)

@@ -114,8 +114,9 @@ func (c *claim) ballotLocked(v *voter) ballot.Ballot {
 
 // requestVote sends the ballot to a member that can take it, and otherwise a plain request.
 //
-// offered is the last offer to that member. A member that takes an offer counts as having proposed its clock. If a lost
-// copy of the request has taken it, the response has the token but no clock, and the vote cannot be counted.
+// offered is the last offer to that member. An offer is behind the member's clock. If it is not unanimous, the token must
+// not be behind any voter's clock, so that tokens rise after a loss of data. A vote for the offer therefore needs that
+// clock. If a lost copy of the request has taken the offer, the response has no clock, and the vote cannot be counted.
 func requestVote(ctx context.Context, place driver.Place, b *ballot.Ballot, offered int64) (g driver.Grant, err error) {
 	p, takesBallots := place.(ballot.Place)
 	if takesBallots && b.Span > 0 {
