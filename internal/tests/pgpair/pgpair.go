@@ -90,6 +90,19 @@ func (p *Pair) AwaitStandby() {
 	})
 }
 
+// StopReplay makes the standby lag: it shows all that the primary has written so far, and nothing that follows.
+func (p *Pair) StopReplay() {
+	p.AwaitStandby()
+	db := p.Standby.DB()
+	defer db.Close()
+	_, err := db.Exec("SELECT pg_wal_replay_pause()")
+	p.check(err)
+	testkit.Eventually(p.t, "the standby has stopped its replay", func() (stopped bool) {
+		p.check(db.QueryRow("SELECT pg_get_wal_replay_pause_state() = 'paused'").Scan(&stopped))
+		return stopped
+	})
+}
+
 // shutDown makes a fast shutdown, which sends all WAL to the standby.
 func (p *Pair) shutDown(n Node) {
 	postmaster, err := os.FindProcess(n.PID())

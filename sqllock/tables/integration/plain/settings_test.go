@@ -5,13 +5,17 @@ import (
 	"errors"
 	"net"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgproto3"
+	"github.com/jackc/pgx/v5/stdlib"
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/sqlerr"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/sqllock"
 	"github.com/pawl-lock/pawl/sqllock/internal/roletest"
@@ -104,6 +108,59 @@ func TestServerThatIsFullOrStartingIsUnavailable(t *testing.T) {
 		mustNotOpen(t, pooler.URL, pawl.ErrUnavailable)
 		mustNotOpen(t, startingServer(t), pawl.ErrUnavailable)
 	})
+}
+
+// A standby that lags rejects a role that the primary has. pgx may make several attempts for each host.
+func TestRejectionCountsOnlyIfAllHostsAgree(t *testing.T) {
+	t.Parallel()
+	pair := roletest.StartPair(t)
+	pair.StopReplay()
+	primary := pair.Primary.DB()
+	defer primary.Close()
+	if _, err := primary.Exec("CREATE ROLE late"); err != nil {
+		t.Fatal(err)
+	}
+	withoutTLS := strings.Replace(pair.PrimaryFirst(), "sslmode=disable", "sslmode=prefer", 1) // Each first attempt fails.
+	mustNotOpen(t, pair.PrimaryFirst()+"&role=never", pawl.ErrInvalid)
+	mustNotOpen(t, withoutTLS+"&role=never", pawl.ErrInvalid)
+
+	pair.Primary.Kill()
+	for _, url := range []string{pair.PrimaryFirst(), pair.StandbyFirst(), withoutTLS} {
+		mustNotOpen(t, url+"&role=late", pawl.ErrUnavailable)
+	}
+}
+
+// The server listens on one address of its name, as it often does with localhost.
+func TestRejectionByOneAddressOfAHostCounts(t *testing.T) {
+	t.Parallel()
+	server := sqltest.StartPostgres(t)
+	rejected := func(hosts string) error {
+		config, err := pgx.ParseConfig(strings.Replace(server.URL, "127.0.0.1", hosts, 1) + "&role=never")
+		if err != nil {
+			t.Fatal(err)
+		}
+		config.LookupFunc = func(_ context.Context, host string) ([]string, error) {
+			if host != "db" {
+				return nil, &net.DNSError{Name: host, Err: "no such host"}
+			}
+			return []string{"::1", "127.0.0.1"}, nil
+		}
+		config.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
+			if address != server.Addr {
+				return nil, syscall.ECONNREFUSED
+			}
+			return new(net.Dialer).DialContext(ctx, network, address)
+		}
+		db := stdlib.OpenDB(*config)
+		defer db.Close()
+		return sqlerr.RejectedSetting(t.Context(), db, db.Ping())
+	}
+	if err := rejected("db"); !errors.Is(err, pawl.ErrInvalid) {
+		t.Errorf("got %v, want ErrInvalid", err)
+	}
+	if err := rejected("gone:5432,db"); err != nil {
+		t.Errorf("beside a name without an address: got %v, want no rejection", err)
+	}
 }
 
 // occupy keeps one connection open.
