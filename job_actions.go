@@ -10,6 +10,7 @@ import (
 	"github.com/pawl-lock/pawl/internal/client/due"
 	"github.com/pawl-lock/pawl/internal/client/history"
 	"github.com/pawl-lock/pawl/internal/client/plan"
+	"github.com/pawl-lock/pawl/internal/drivers/forwrite"
 )
 
 // This file has what an operator can do to a job: pause, resume, rerun and delete.
@@ -26,6 +27,7 @@ const (
 // by names the operator in at most 128 bytes, and is [Options.Holder] if empty. reason has at most 512 bytes. A backend
 // without a history returns [errors.ErrUnsupported]. ctx bounds the call, which can be repeated after any error.
 func (c *Client) PauseJob(ctx context.Context, name, by, reason string) error {
+	ctx = forwrite.Context(ctx)
 	o := c.begin(ctx, "pause job", name)
 	store, err := c.openJob(name)
 	switch {
@@ -48,6 +50,7 @@ func (c *Client) PauseJob(ctx context.Context, name, by, reason string) error {
 // ResumeJob ends the pause of the named schedule. The ticks of the pause stay skipped, but [Client.RerunJob] can run the
 // latest. It returns [ErrNotHeld] if the job is not paused, and is otherwise like [Client.PauseJob].
 func (c *Client) ResumeJob(ctx context.Context, name string) error {
+	ctx = forwrite.Context(ctx)
 	o := c.begin(ctx, "resume job", name)
 	store, err := c.openJob(name)
 	if err != nil {
@@ -75,6 +78,7 @@ func (c *Client) ResumeJob(ctx context.Context, name string) error {
 // RerunJob returns [ErrNotHeld] if the job has no history, [ErrInvalid] with the reason if that attempt cannot be rerun,
 // and [errors.ErrUnsupported] on a backend without a history. ctx bounds the call, which can be repeated after any error.
 func (c *Client) RerunJob(ctx context.Context, name string, tick time.Time, attempt int) error {
+	ctx = forwrite.Context(ctx)
 	o := c.begin(ctx, "rerun job", name)
 	store, err := c.openJob(name)
 	if err != nil {
@@ -125,6 +129,7 @@ func (s jobStore) replace(ctx context.Context, prefix string, old []byte, versio
 // stay, so no tick runs again under the same plan. A node that still runs the job starts a new history, and records its
 // own zone. DeleteJob returns [ErrNotHeld] if there is nothing to delete. ctx bounds the call.
 func (c *Client) DeleteJob(ctx context.Context, name string) error {
+	ctx = forwrite.Context(ctx)
 	o := c.begin(ctx, "delete job", name)
 	store, err := c.openJob(name)
 	if err != nil {

@@ -22,17 +22,19 @@ import (
 
 // Examine checks the server's role, durability, replication and clock, the tables and their schema, and how waiters are
 // notified. It changes nothing and needs only the SELECT privilege. What it cannot check is a warning that says "cannot tell".
-// Among several PostgreSQL hosts of [Open] it examines the primary, which new connections prefer from then on.
-func (d *Driver) Examine(ctx context.Context, _ time.Duration) []driver.Finding {
+// Among several PostgreSQL hosts of [Open] it examines the primary, and does not change which host later calls use.
+func (d *Driver) Examine(ctx context.Context, ttl time.Duration) []driver.Finding {
 	var l checkup.List
 	if d.life.ConfigErr != nil {
 		l.Fail("options", "correct them", "%v", d.life.ConfigErr)
 		return l
 	}
+	elsewhere := false // another driver has made all checks
 	err := d.withConn(ctx, "examine", time.Minute, func(ctx context.Context, c *conn) error {
-		if other := c.lookForPrimary(ctx); other != nil {
-			defer other.close()
-			c = other
+		if primary := c.lookForPrimary(ctx); primary != nil {
+			defer primary.Close()
+			l, elsewhere = primary.Examine(ctx, ttl), true
+			return nil
 		}
 		c.dialect.examine(ctx, c, &l)
 		c.examineTables(ctx, &l)
@@ -50,24 +52,31 @@ func (d *Driver) Examine(ctx context.Context, _ time.Duration) []driver.Finding 
 		l.Fail("role", "see the error", "the server cannot be asked: %v", err)
 		return l
 	}
-	d.examineWaiting(ctx, &l)
+	if !elsewhere {
+		d.examineWaiting(ctx, &l)
+	}
 	return l
 }
 
-// lookForPrimary returns a connection to the server that writes would reach, if c leads to a standby and the pool may
-// choose another. Otherwise it returns nil. It leaves half of the time, so that c can be examined if no other host responds.
-func (c *conn) lookForPrimary(ctx context.Context) *conn {
+// lookForPrimary returns a second driver, connected to the server that writes would reach, if c leads to a standby and the pool
+// may choose another. Otherwise it returns nil. It leaves half of the time, so that c can be examined if no other host responds.
+func (c *conn) lookForPrimary(ctx context.Context) *Driver {
 	d := c.driver
 	if !d.preference.Applies() || !fault.Of(c.requirePrimary(ctx)).ReadOnly {
 		return nil
 	}
-	d.preference.PreferPrimary()
-	d.discardIdle()
+	primary := New(d.preference.OpenOnPrimary(), d.kind, &d.opts) // Its own preference does not apply, so it looks no further.
+	primary.ownsDB = true
 	deadline, _ := ctx.Deadline() // withConn has set one.
 	ctx, cancel := context.WithTimeout(ctx, time.Until(deadline)/2)
 	defer cancel()
-	other, _ := d.connect(ctx) // After an error, the finding about c's role says what is wrong.
-	return other
+	other, err := primary.connect(ctx)
+	if err != nil { // The finding about c's role says what is wrong.
+		primary.Close()
+		return nil
+	}
+	other.close()
+	return primary
 }
 
 const lostLocks = "a crash of the server gives away locks that it had granted, while their holders still work"

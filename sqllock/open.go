@@ -29,8 +29,9 @@ import (
 // means sslmode=verify-full or tls=true. The trusted authorities are the system's, or those in the file that the
 // environment variable SSL_CERT_FILE names.
 //
-// With several PostgreSQL hosts, a connection takes the first that responds. Once a write has been refused as read-only, new
-// connections prefer a primary, and take a standby only if there is none. The parameter target_session_attrs overrides that.
+// With several PostgreSQL hosts, a connection takes the first that responds. Once a write has been refused as read-only, or a job
+// is paused, resumed, rerun or deleted, new connections prefer a primary, and take a standby only if there is none. The parameter
+// target_session_attrs overrides that.
 //
 // For SQLite the program must import a driver that registers as "sqlite" or "sqlite3", such as modernc.org/sqlite. Open
 // creates the file, but not its directory, and switches it to WAL mode.

@@ -193,6 +193,7 @@ func (d *Driver) do(ctx context.Context, what string, timeout time.Duration, r *
 	}
 	timeout = cmp.Or(timeout, time.Minute)
 	if r.readOnly {
+		d.leaveStandbyIfRequested(ctx)
 		res, answer := d.send(ctx, timeout, r)
 		return d.response(what, res, answer)
 	}
@@ -219,7 +220,8 @@ func (d *Driver) pace(ctx context.Context, timeout time.Duration, r *request) er
 	if err := d.pacer.Await(ctx); err != nil {
 		return err
 	}
-	r.lastChance = d.pacer.Paced() && d.opener.MustOpen() // One new connection is enough.
+	// If this attempt gets a new connection, [scheduler.retryOnNewConnection] need not give it another after a refusal.
+	r.lastChance = d.pacer.Paced() && d.opener.MustOpen()
 	return nil
 }
 

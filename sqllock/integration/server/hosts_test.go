@@ -2,10 +2,12 @@ package server_test
 
 import (
 	"context"
+	"errors"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/sqllock"
@@ -65,6 +67,18 @@ func TestPostgresStandbyBeforeItsPrimary(t *testing.T) {
 		all.want(t, "role", driver.Failure, "standby")
 	})
 
+	t.Run("ReaderStaysOnTheStandbyAfterExamine", func(t *testing.T) {
+		primary := testkit.StartProxy(t, pair.Primary.Addr)
+		d := openExisting(strings.Replace(pair.StandbyFirst(), pair.Primary.Addr, primary.Addr, 1))
+		examine(t, d).want(t, "role", driver.Fine, "primary")
+		primary.Block(testkit.Up, true)
+		for range 3 {
+			_, err := d.Inspect(t.Context(), "held")
+			check(t, err)
+			time.Sleep(600 * time.Millisecond) // The driver replaces a connection each second.
+		}
+	})
+
 	// The watched row has a dead waiter, which a poll on the primary would remove.
 	t.Run("WatchStaysOnTheStandby", func(t *testing.T) {
 		primary := testkit.StartProxy(t, pair.Primary.Addr)
@@ -85,4 +99,44 @@ func TestPostgresStandbyBeforeItsPrimary(t *testing.T) {
 		d := openExisting(pair.StandbyFirst() + "&default_transaction_isolation=serializable")
 		eventually(t, "a request reaches the primary", func() bool { return try(t, d, "free") == nil })
 	})
+}
+
+// Each action is the first call of its client that could write.
+func TestPostgresActionsOnJobsIgnoreALaggingStandby(t *testing.T) {
+	t.Parallel()
+	pair := roletest.StartPair(t)
+	client := func(url string) *pawl.Client {
+		c := pawl.New(anyPostgres.opener(t)(url))
+		t.Cleanup(func() { c.Close() })
+		return c
+	}
+	ctx, onPrimary := t.Context(), client(pair.Primary.URL)
+	pair.StopReplay()
+	const period = 10000 * time.Hour
+	tick, failure := time.Now().Truncate(period), errors.New("the job fails")
+	err := onPrimary.Schedule("job", period).RunTick(ctx, tick, 0, func(context.Context) error { return failure })
+	if !errors.Is(err, failure) {
+		t.Fatal(err)
+	}
+	pausedSince := func() time.Time {
+		job, err := onPrimary.Job(ctx, "job")
+		check(t, err)
+		return job.Pause.Since
+	}
+
+	if err := client(pair.StandbyFirst()).RerunJob(ctx, "job", tick, 1); err != nil {
+		t.Errorf("RerunJob: %v", err)
+	}
+	check(t, onPrimary.PauseJob(ctx, "job", "", "first"))
+	began := pausedSince()
+	check(t, client(pair.StandbyFirst()).PauseJob(ctx, "job", "", "second"))
+	if since := pausedSince(); !since.Equal(began) {
+		t.Errorf("a second PauseJob has moved the beginning of the pause from %v to %v", began, since)
+	}
+	if err := client(pair.StandbyFirst()).ResumeJob(ctx, "job"); err != nil {
+		t.Errorf("ResumeJob: %v", err)
+	}
+	if err := client(pair.StandbyFirst()).DeleteJob(ctx, "job"); err != nil {
+		t.Errorf("DeleteJob: %v", err)
+	}
 }

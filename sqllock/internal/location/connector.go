@@ -39,6 +39,7 @@ type attempt struct {
 func (*postgresConnector) Driver() sqldriver.Driver { return stdlib.GetDefaultDriver() }
 
 func (c *postgresConnector) Connect(ctx context.Context) (sqldriver.Conn, error) {
+	c.preference.Follow(ctx)
 	if c.preference.primary.Load() {
 		return c.connectToPrimary(ctx)
 	}
@@ -109,9 +110,14 @@ func spareConfig(config pgx.ConnConfig, slowAddresses []string) pgx.ConnConfig {
 
 // withoutAddresses returns a configuration that skips some addresses, which another attempt has tried.
 func withoutAddresses(config pgx.ConnConfig, addresses []string) pgx.ConnConfig {
+	return onlyAddresses(config, func(address string) bool { return !slices.Contains(addresses, address) })
+}
+
+// onlyAddresses returns a configuration that leaves the addresses that are not wanted to another attempt.
+func onlyAddresses(config pgx.ConnConfig, wanted func(address string) bool) pgx.ConnConfig {
 	dial := config.DialFunc
 	config.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
-		if slices.Contains(addresses, address) {
+		if !wanted(address) {
 			return nil, errors.New("another attempt has tried this address")
 		}
 		return dial(ctx, network, address)

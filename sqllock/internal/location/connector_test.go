@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -24,6 +25,7 @@ type modelServer struct {
 	downFor     time.Duration // for how long it refuses connections
 	standbyFor  time.Duration // the time until its promotion
 	badPassword bool
+	dials       *atomic.Int32 // if it is set, it counts the attempts to connect
 }
 
 var (
@@ -88,6 +90,9 @@ func connectToModels(t *testing.T, servers []modelServer, params string, p *Pref
 			return nil, syscall.ECONNREFUSED
 		}
 		server := servers[address[0]-'a']
+		if server.dials != nil {
+			server.dials.Add(1)
+		}
 		if time.Since(began) < server.downFor {
 			return nil, syscall.ECONNREFUSED
 		}

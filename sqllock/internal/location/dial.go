@@ -55,13 +55,15 @@ func limitDials(c *pgconn.Config, onSlow func(address string)) {
 	}
 }
 
-// watchAddresses returns a function that reports whether c has several addresses. Those of one name count once pgx has
-// looked it up.
+func hasSeveralHosts(c *pgconn.Config) bool {
+	return slices.ContainsFunc(c.Fallbacks, func(f *pgconn.FallbackConfig) bool { return f.Host != c.Host || f.Port != c.Port })
+}
+
+// watchAddresses changes c, and returns a function that reports whether c has several addresses. Those of one name count once
+// pgx has looked it up.
 func watchAddresses(c *pgconn.Config) (hasSeveral func() bool) {
 	var several atomic.Bool
-	several.Store(slices.ContainsFunc(c.Fallbacks, func(f *pgconn.FallbackConfig) bool {
-		return f.Host != c.Host || f.Port != c.Port
-	}))
+	several.Store(hasSeveralHosts(c))
 	lookup := c.LookupFunc
 	c.LookupFunc = func(ctx context.Context, host string) ([]string, error) {
 		addresses, err := lookup(ctx, host)

@@ -103,7 +103,9 @@ func openPostgres(location string, u *storeurl.URL, p *Preference) (*sql.DB, str
 	}
 	certificates := stdlib.OptionBeforeConnect(followCertificates(c, u.Params))
 	p.applies = !choosesServer(c, u.Params)
-	db := sql.OpenDB(&postgresConnector{preference: p, config: *c, options: []stdlib.OptionOpenDB{certificates}})
+	p.severalHosts = hasSeveralHosts(&c.Config)
+	p.connector = &postgresConnector{preference: p, config: *c, options: []stdlib.OptionOpenDB{certificates}}
+	db := sql.OpenDB(p.connector)
 	return db, fmt.Sprintf("%s/%s", net.JoinHostPort(c.Host, fmt.Sprint(c.Port)), c.Database), nil
 }
 

@@ -6,6 +6,7 @@ package location
 
 import (
 	"context"
+	"database/sql"
 	sqldriver "database/sql/driver"
 	"net"
 	"net/url"
@@ -19,18 +20,22 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/stdlib"
 
+	"github.com/pawl-lock/pawl/internal/drivers/forwrite"
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
-// promotionPoll is how often a standby is asked for its role, while the other addresses have not responded.
-const promotionPoll = 250 * time.Millisecond
+// searchPoll is how often a search that waits for an address asks the standby for its role, and retries the addresses that
+// have failed before it.
+const searchPoll = 250 * time.Millisecond
 
 // Preference says which server the new connections of a pool take: the first that responds, or after
 // [Preference.PreferPrimary] the first that accepts writes. It is safe for concurrent use. The zero value, which is that of
 // any other pool than PostgreSQL's, never changes.
 type Preference struct {
-	applies bool
-	primary atomic.Bool
+	applies      bool
+	severalHosts bool               // in the URL; the addresses of one name do not count
+	connector    *postgresConnector // of the pool
+	primary      atomic.Bool
 }
 
 // Applies reports whether the pool is for PostgreSQL, and its user has left the choice of the server to pawl.
@@ -40,14 +45,28 @@ func (p *Preference) Applies() bool { return p.applies }
 // standby if there is no primary.
 func (p *Preference) PreferPrimary() (changed bool) { return p.applies && !p.primary.Swap(true) }
 
+// Follow is [Preference.PreferPrimary] if the URL has several hosts and ctx has the mark of [forwrite].
+func (p *Preference) Follow(ctx context.Context) (changed bool) {
+	return p.severalHosts && forwrite.Requested(ctx) && p.PreferPrimary()
+}
+
+// OpenOnPrimary returns a second pool for the same servers, which prefers a primary. p must apply, and does not change.
+func (p *Preference) OpenOnPrimary() *sql.DB {
+	connector := *p.connector
+	connector.preference = &Preference{applies: true}
+	connector.preference.PreferPrimary()
+	return sql.OpenDB(&connector)
+}
+
 // choosesServer reports whether target_session_attrs is set. The value "any" leaves no trace in c.
 func choosesServer(c *pgx.ConnConfig, params url.Values) bool {
 	return c.ValidateConnect != nil || params.Has("target_session_attrs") || os.Getenv("PGTARGETSESSIONATTRS") != ""
 }
 
 // connectToPrimary connects as usual. If that reaches a standby, it keeps the connection while it tries the remaining
-// addresses. So it asks each server once, and fails only where the usual way does.
+// addresses. So it fails only where the usual way does.
 func (c *postgresConnector) connectToPrimary(ctx context.Context) (sqldriver.Conn, error) {
+	// Both calls change config, so that it records what connect does. Their results are valid only after connect.
 	config := c.config
 	hasSeveral := watchAddresses(&config.Config)
 	dialed := recordDials(&config.Config)
@@ -68,36 +87,68 @@ func (c *postgresConnector) connectToPrimary(ctx context.Context) (sqldriver.Con
 }
 
 // searchBeside connects to a primary at an address that was not tried yet. A server there may be paused or only slow, so
-// that can take long. The search therefore also fails as soon as the standby has been promoted.
+// that can take long. Meanwhile the search retries the addresses that have failed, and fails as soon as the standby has been
+// promoted. tried ends with the standby's address.
 func (c *postgresConnector) searchBeside(ctx context.Context, standby *stdlib.Conn, tried []string) (sqldriver.Conn, error) {
 	searching, stopSearch := context.WithCancel(ctx)
-	asking, stopAsking := context.WithCancel(ctx) // An interrupted query closes the connection.
+	asking, stopAsking := context.WithCancel(ctx)
 	defer stopAsking()
 	var polls sync.WaitGroup
 	polls.Go(func() {
-		for task.Sleep(searching, promotionPoll) {
+		for task.Sleep(searching, searchPoll) {
 			if acceptsWrites(asking, standby) {
 				stopSearch()
 			}
 		}
 	})
-
-	config := withoutAddresses(c.config, tried)
+	config := c.config
 	config.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsReadWrite
-	primary, err := c.connect(searching, config)
+	retried := make(chan sqldriver.Conn, 1)
+	polls.Go(func() {
+		conn := c.retryFailed(searching, config, tried)
+		if conn != nil {
+			stopSearch()
+		}
+		retried <- conn
+	})
+
+	primary, err := c.connect(searching, withoutAddresses(config, tried))
 	stopSearch()
-	if err == nil {
+	if returned := <-retried; returned != nil {
+		if err == nil {
+			primary.Close()
+		}
+		primary, err = returned, nil
+	}
+	if err == nil { // An interrupted query closes the standby's connection, which must survive a search that has failed.
 		stopAsking()
 	}
 	polls.Wait()
 	return primary, err
 }
 
+// retryFailed connects to one of tried other than the last, which is the standby's: the primary may have been down for only a
+// moment. It makes one attempt at a time, and returns nil if there is no such address or ctx ends.
+func (c *postgresConnector) retryFailed(ctx context.Context, config pgx.ConnConfig, tried []string) sqldriver.Conn {
+	standby := tried[len(tried)-1]
+	hasFailed := func(address string) bool { return address != standby && slices.Contains(tried, address) }
+	if !slices.ContainsFunc(tried, hasFailed) {
+		return nil
+	}
+	config = onlyAddresses(config, hasFailed)
+	for task.Sleep(ctx, searchPoll) {
+		if conn, err := c.connect(ctx, config); err == nil {
+			return conn
+		}
+	}
+	return nil
+}
+
 func acceptsWrites(ctx context.Context, conn *stdlib.Conn) bool {
 	return pgconn.ValidateConnectTargetSessionAttrsReadWrite(ctx, conn.Conn().PgConn()) == nil
 }
 
-// recordDials returns a function that lists the addresses that c has dialed so far.
+// recordDials changes c, and returns a function that lists the addresses that c has dialed so far.
 func recordDials(c *pgconn.Config) func() []string {
 	var mu sync.Mutex
 	var addresses []string

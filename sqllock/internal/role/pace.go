@@ -60,7 +60,8 @@ func (p *Pacer) Await(ctx context.Context) error {
 	return nil
 }
 
-// poll returns the result of Await, or for how long to wait and what ends that wait early.
+// poll returns for how long to wait, and what ends that wait early. A wait of 0 means that the call is decided, and err is then
+// the result of Await.
 func (p *Pacer) poll(arrived time.Time) (wait time.Duration, changed <-chan struct{}, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
