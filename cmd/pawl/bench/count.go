@@ -16,6 +16,7 @@ import (
 
 	"github.com/redis/rueidis"
 
+	"github.com/pawl-lock/pawl/internal/drivers/forwrite"
 	"github.com/pawl-lock/pawl/sqllock"
 )
 
@@ -352,7 +353,7 @@ func openMySQLCounter(ctx context.Context, raw string) (counter, error) {
 }
 
 // openPostgresCounter counts statements if the extension pg_stat_statements is there; what else PostgreSQL counts it
-// reports only now and then.
+// reports only now and then. Among several hosts it reads the primary, as the locks do.
 func openPostgresCounter(ctx context.Context, raw string) (counter, error) {
 	db, err := sqllock.OpenDB(raw)
 	if err != nil {
@@ -361,7 +362,7 @@ func openPostgresCounter(ctx context.Context, raw string) (counter, error) {
 	db.SetMaxOpenConns(1)
 	const statements = "SELECT coalesce(sum(calls), 0)::bigint FROM pg_stat_statements"
 	var n int64
-	if err := db.QueryRowContext(ctx, statements).Scan(&n); err != nil {
+	if err := db.QueryRowContext(forwrite.Context(ctx), statements).Scan(&n); err != nil {
 		db.Close()
 		if ctx.Err() != nil {
 			return nil, err

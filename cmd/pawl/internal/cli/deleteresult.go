@@ -12,6 +12,7 @@ import (
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/internal/client/plan"
 	"github.com/pawl-lock/pawl/internal/command/watch"
+	"github.com/pawl-lock/pawl/internal/drivers/forwrite"
 )
 
 func newDeleteResult(g *globals) *cobra.Command {
@@ -55,7 +56,7 @@ Exit code 0: deleted; 1: NAME has no result or another one, or you said no.`,
 			defer closeSoon(locks)
 			ctx, stop := context.WithTimeout(c.Context(), g.timeout)
 			defer stop()
-			i, err := locks.Inspect(ctx, name)
+			i, err := locks.Inspect(forwrite.Context(ctx), name)
 			i.Name = name
 			switch {
 			case err != nil:

@@ -13,6 +13,7 @@ import (
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
 	"github.com/pawl-lock/pawl/internal/command/watch"
+	"github.com/pawl-lock/pawl/internal/drivers/forwrite"
 )
 
 // jobFlags are the flags of pawl job.
@@ -91,6 +92,9 @@ func (o *jobFlags) execute(c *cobra.Command, g *globals, name string) error {
 	defer locks.Close()
 	ctx, stop := context.WithTimeout(c.Context(), g.timeout)
 	defer stop()
+	if o.remove || o.rerun || o.pause || o.resume {
+		ctx = forwrite.Context(ctx)
+	}
 	if o.remove {
 		return deleteJob(ctx, locks, r, name)
 	}
