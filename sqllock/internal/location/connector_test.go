@@ -78,6 +78,7 @@ func connectToModels(t *testing.T, servers []modelServer, params string, p *Pref
 	if err != nil {
 		t.Fatal(err)
 	}
+	t.Cleanup(func() { time.Sleep(time.Minute) }) // After an interrupted query, pgx may take 15 s to close a pipe.
 	began := time.Now()
 	config.LookupFunc = func(_ context.Context, host string) ([]string, error) {
 		if host != "name" {
