@@ -204,7 +204,7 @@ func (d *Driver) do(ctx context.Context, what string, timeout time.Duration, r *
 	res, answer := d.send(ctx, timeout, r)
 	d.pacer.Record(ctx, sent, res.err)
 	if res.outcome == applied { // It may have needed no read. No later read may come from a connection to a replica.
-		d.role.SawPrimary()
+		d.role.ExpectPrimary()
 	}
 	return d.response(what, res, answer)
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -69,6 +70,14 @@ func TestCommandsThatWriteIgnoreALaggingStandby(t *testing.T) {
 	t.Parallel()
 	pair := startPair(t)
 	onURL(t, pair.Primary.URL).expect(0, "", "run", "x", "true") // It creates the tables.
+	shedLock := tables.New(pair.Primary.DB(), sqllock.PostgreSQL, tables.ShedLock{})
+	defer shedLock.Close()
+	if err := shedLock.CreateSchema(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := pair.Primary.DB().Exec("CREATE ROLE other SUPERUSER LOGIN PASSWORD 'other-secret'"); err != nil {
+		t.Fatal(err)
+	}
 	pair.StopReplay()
 	d, err := sqllock.Open(t.Context(), pair.Primary.URL, nil)
 	if err != nil {
@@ -95,6 +104,22 @@ func TestCommandsThatWriteIgnoreALaggingStandby(t *testing.T) {
 		unlock := []string{"unlock", "--token", fmt.Sprint(lease.Token()), "stuck"}
 		onURL(t, pair.StandbyFirst()+"&target_session_attrs=any").expect(1, "is free", unlock...)
 		onURL(t, pair.StandbyFirst()).expect(0, "", unlock...)
+	})
+	t.Run("unlock in a shared table", func(t *testing.T) {
+		lease, err := pawl.New(shedLock).Mutex("stuck").Lock(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer lease.Unlock()
+		shown, err := shedLock.Inspect(t.Context(), "stuck")
+		if err != nil {
+			t.Fatal(err)
+		}
+		onURL(t, pair.StandbyFirst()+"&layout=shedlock").expect(0, "", "unlock", "--token", shown.Holds[0].ID, "stuck")
+	})
+	t.Run("a nested run with another login", func(t *testing.T) {
+		other := regexp.MustCompile(`//[^@]*@`).ReplaceAllString(pair.StandbyFirst(), "//other:other-secret@")
+		onURL(t, pair.StandbyFirst()).expect(0, "", "run", "outer", "pawl", "run", "--backend", other, "-n", "outer", "true")
 	})
 	t.Run("delete-result", func(t *testing.T) {
 		_, err := pawl.Once(t.Context(), locks, "once", time.Hour, func(context.Context) (int, error) { return 1, nil })

@@ -305,7 +305,17 @@ func (c clock) offset(t time.Time) time.Duration {
 // do runs f, again after a conflict or a lost connection, for at most ttl.
 func (d *Driver) do(ctx context.Context, what string, ttl time.Duration,
 	f func(ctx context.Context, t *table) error) error {
+	d.leaveStandbyIfRequested(ctx)
 	return d.doAs(ctx, ordinary, what, ttl, f)
+}
+
+// leaveStandbyIfRequested makes the pool prefer a primary before a read that decides on a write. That read finds out if
+// its connection still leads to a standby, and is then repeated on a new one.
+func (d *Driver) leaveStandbyIfRequested(ctx context.Context) {
+	changed := d.preference.Follow(ctx)
+	if changed {
+		d.role.ExpectPrimary()
+	}
 }
 
 // doAs is do with a priority.

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -135,6 +137,25 @@ func TestPostgresActionsOnJobsIgnoreALaggingStandby(t *testing.T) {
 	}
 	if err := client(pair.StandbyFirst()).ResumeJob(ctx, "job"); err != nil {
 		t.Errorf("ResumeJob: %v", err)
+	}
+	for range 10 { // A connection to the standby is in use when the action begins.
+		check(t, onPrimary.PauseJob(ctx, "job", "", ""))
+		busy := client(pair.StandbyFirst())
+		reading, stop := context.WithCancel(ctx)
+		var reader sync.WaitGroup
+		var reads atomic.Int32
+		reader.Go(func() {
+			for ; reading.Err() == nil; reads.Add(1) {
+				busy.Inspect(reading, "other")
+			}
+		})
+		eventually(t, "some reads", func() bool { return reads.Load() > 3 })
+		if err := busy.ResumeJob(ctx, "job"); err != nil {
+			t.Errorf("ResumeJob beside another read: %v", err)
+		}
+		stop()
+		reader.Wait()
+		busy.Close()
 	}
 	if err := client(pair.StandbyFirst()).DeleteJob(ctx, "job"); err != nil {
 		t.Errorf("DeleteJob: %v", err)

@@ -53,8 +53,9 @@ func (t *Tracker) Observe(readOnly bool, sent time.Time) Action {
 	return Keep
 }
 
-// SawPrimary records that a primary has accepted a write. The next read from a read-only server replaces all connections.
-func (t *Tracker) SawPrimary() {
+// ExpectPrimary makes the next read from a read-only server replace all connections. It follows a write that a primary has
+// accepted, or the pool's change to preferring one.
+func (t *Tracker) ExpectPrimary() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.replaced = time.Time{}
