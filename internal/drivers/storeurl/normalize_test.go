@@ -70,6 +70,7 @@ func TestNormalize(t *testing.T) {
 		"user=u&password=s3cret":                    "only the URL",
 		"host=h,user=u,password=s3cret":             "only the URL",
 		"host=h user= password=s3cret TimeZone=UTC": "only the URL",
+		"host=h TimeZone= password=s3cret":          "only the URL",
 		"database=u:s3cret@tcp(h)/db":               "only the URL",
 		"addr=h:6379 password=s3cret":               "only the URL",
 		"host=h password='s3cret":                   "only the URL",

@@ -23,8 +23,7 @@ func fromKeywords(s string) (string, bool) {
 		if !ok {
 			return "", false
 		}
-		isPassword := keyword == "password" || keyword == "sslpassword"
-		if !isPassword && strings.Contains(s[:len(s)-len(rest)], "://") { // a URL, which may have a password
+		if !isPasswordKeyword(keyword) && strings.Contains(s[:len(s)-len(rest)], "://") { // a URL, which may have a password
 			return "", false
 		}
 		u.Params.Set(keyword, value)
@@ -57,13 +56,21 @@ func selectsPostgres(settings url.Values) bool {
 	})
 }
 
-// hidesPassword reports whether a password has become a part of a value that errors show. That follows a wrong separator,
-// as in "user=app,password=…", or an empty value, as in "user= password=…".
+// strayPasswordPattern matches a value that has taken in a password. That follows a wrong separator, as in
+// "user=app,password=…", or an empty value, as in "user= password=…".
+var strayPasswordPattern = regexp.MustCompile(`(?i)(^|[,&;\s])password=`)
+
+// hidesPassword reports whether a password has become a part of a value that messages show.
 func hidesPassword(settings url.Values) bool {
-	return slices.ContainsFunc([]string{"host", "port", "user", "dbname", "database"}, func(keyword string) bool {
-		return strings.Contains(strings.ToLower(settings.Get(keyword)), "password=")
-	})
+	for keyword := range settings {
+		if !isPasswordKeyword(keyword) && strayPasswordPattern.MatchString(settings.Get(keyword)) {
+			return true
+		}
+	}
+	return false
 }
+
+func isPasswordKeyword(keyword string) bool { return keyword == "password" || keyword == "sslpassword" }
 
 const whitespace = " \t\n\r\v\f"
 

@@ -42,9 +42,11 @@ func cutName(arg string) (name, url string) {
 	if backend.Kind(arg) == "" || backend.IsURL(url) {
 		return name, url
 	}
-	// The whole argument is a DSN of libpq. It has a name only if the rest is one too. The rest may look like a DSN of
-	// MySQL by chance, as in "host=db password=a@/b".
-	if backend.Kind(url) == "postgres" && !slices.Contains(freeTextKeywords, name) {
+	// The whole argument is a DSN of libpq, so it has a name only if the rest is a DSN too. Several settings may look like
+	// a DSN of MySQL by chance, as in "host=db password=a@/b".
+	rest := backend.Kind(url)
+	restIsDSN := rest == "postgres" || rest == "mysql" && len(strings.Fields(url)) == 1
+	if restIsDSN && !slices.Contains(freeTextKeywords, name) {
 		return name, url
 	}
 	return "", arg

@@ -20,6 +20,7 @@ func TestNameOfABackendIsToldFromAKeyword(t *testing.T) {
 		"main=nonsense":                   "main",
 		"user=mem:":                       "user",
 		"database=u:p@tcp(h)/db":          "database",
+		"service=u:p@tcp(h)/db":           "service",
 		"main=host=h dbname=db":           "main",
 		"Main=host=h dbname=db":           "Main",
 		"eu.db1=user=app host=h dbname=x": "eu.db1",
