@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -160,7 +162,11 @@ func failOverManually(t *testing.T, s *redistest.Sentinel, config string) {
 	}
 	testkit.Eventually(t, "the end of the primary", func() bool { return process.Signal(syscall.Signal(0)) != nil })
 
-	steps.Run(s.Sentinels[0], "SENTINEL FAILOVER mymaster")
+	named := steps.Run(s.Sentinels[0], "SENTINEL GET-MASTER-ADDR-BY-NAME mymaster")
+	steps.Next("Only if that still names the old primary")
+	if strings.Contains(named, strconv.Itoa(old.Port())) {
+		steps.Run(s.Sentinels[0], "SENTINEL FAILOVER mymaster")
+	}
 
 	steps.Next("When the Sentinels name the new primary, add `replicaof`")
 	writeFile(t, config, fmt.Sprintln("replicaof 127.0.0.1", s.Primary().Port()))

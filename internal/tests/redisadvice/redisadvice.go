@@ -116,13 +116,13 @@ func (s *Steps) Next(text string) {
 	s.rest = rest
 }
 
-// Run sends a command that is next in the page to a server.
-func (s *Steps) Run(server Node, command string) {
+// Run sends a command that is next in the page to a server, and returns the response.
+func (s *Steps) Run(server Node, command string) string {
 	s.t.Helper()
 	s.Next("`" + command + "`")
 	words := strings.Fields(command)
 	for i, word := range words {
 		words[i] = strings.Trim(word, `"`)
 	}
-	server.Do(words...)
+	return server.Do(words...)
 }
