@@ -23,7 +23,8 @@ func fromKeywords(s string) (string, bool) {
 		if !ok {
 			return "", false
 		}
-		if !isPasswordKeyword(keyword) && strings.Contains(s[:len(s)-len(rest)], "://") { // a URL, which may have a password
+		isPassword := keyword == "password" || keyword == "sslpassword"
+		if !isPassword && strings.Contains(s[:len(s)-len(rest)], "://") { // a URL, which may have a password
 			return "", false
 		}
 		u.Params.Set(keyword, value)
@@ -56,21 +57,30 @@ func selectsPostgres(settings url.Values) bool {
 	})
 }
 
-// strayPasswordPattern matches a value that has taken in a password. That follows a wrong separator, as in
-// "user=app,password=…", or an empty value, as in "user= password=…".
-var strayPasswordPattern = regexp.MustCompile(`(?i)(^|[,&;\s])password=`)
-
-// hidesPassword reports whether a password has become a part of a value that messages show.
+// hidesPassword reports whether a password has become a part of a value that messages show. That follows a wrong
+// separator, as in "user=app,password=…", or an empty value, as in "user= password=…".
 func hidesPassword(settings url.Values) bool {
 	for keyword := range settings {
-		if !isPasswordKeyword(keyword) && strayPasswordPattern.MatchString(settings.Get(keyword)) {
+		if hasStrayPassword(keyword, settings.Get(keyword)) {
 			return true
 		}
 	}
 	return false
 }
 
-func isPasswordKeyword(keyword string) bool { return keyword == "password" || keyword == "sslpassword" }
+// strayPasswordPattern matches a password after a separator, but not a setting such as "-c app.password=…" in options.
+var strayPasswordPattern = regexp.MustCompile(`(?i)(^|[,&;\s])(ssl)?password=`)
+
+func hasStrayPassword(keyword, value string) bool {
+	switch keyword {
+	case "password", "sslpassword":
+		return false
+	case "host", "port", "user", "dbname", "database":
+		return strings.Contains(strings.ToLower(value), "password=")
+	default:
+		return strayPasswordPattern.MatchString(value)
+	}
+}
 
 const whitespace = " \t\n\r\v\f"
 
