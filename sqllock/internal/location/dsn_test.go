@@ -66,7 +66,7 @@ var differences = []difference{
 		pattern: `^[\w.]+://` + secret},
 
 	// Released versions of pawl read these so.
-	{why: "an escaped host is the directory of a socket", example: "host=%2Ftmp", outcome: "/tmp"},
+	{why: "an escaped host is the directory of a socket", example: "host=%2Ftmp", outcome: escapedSocketOutcome()},
 
 	// A URL of pawl cannot express these.
 	{why: "a network that the program has registered", example: "u:" + secret + "@cloudsql(p:r:i)/shop", outcome: "sqllock.New"},
@@ -94,6 +94,14 @@ var differences = []difference{
 	{why: "an empty login or database is left to the environment", example: "host=h user=''", outcome: `user "of-environment"`},
 	{why: "a quoted setting is no value of an empty one", example: "host=h password= dbname='shop'", outcome: `database "shop"`},
 	{why: "system variables are set in alphabetical order", example: "u@/shop?b_b=1&a_a=2", outcome: "a_a=2&b_b=1"},
+}
+
+// escapedSocketOutcome is the outcome of host=%2Ftmp. pawl passes that host on in a URL, which older versions of pgx refuse.
+func escapedSocketOutcome() string {
+	if _, err := pgxpool.ParseConfig("postgres://%2Ftmp"); err != nil {
+		return "bad URL"
+	}
+	return "/tmp"
 }
 
 const poolAlias = `pool_(max_conns|min_conns|max_conn_lifetime|max_conn_idle_time|health_check_period)=`
