@@ -74,6 +74,8 @@ func TestNormalize(t *testing.T) {
 		"host=h TimeZone= sslpassword=s3cret":       "only the URL",
 		"host=h dbname=db?password=s3cret":          "only the URL",
 		"host=h user=u:password=s3cret":             "only the URL",
+		"host=h TimeZone=UTC?password=s3cret":       "only the URL",
+		"host=h TimeZone=UTC，password=s3cret":       "only the URL",
 		"host=h user=u，password=s3cret":             "only the URL",
 		"database=u:s3cret@tcp(h)/db":               "only the URL",
 		"addr=h:6379 password=s3cret":               "only the URL",

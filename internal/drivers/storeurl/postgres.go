@@ -68,8 +68,8 @@ func hidesPassword(settings url.Values) bool {
 	return false
 }
 
-// strayPasswordPattern matches a password after a separator, but not a setting such as "-c app.password=…" in options.
-var strayPasswordPattern = regexp.MustCompile(`(?i)(^|[,&;\s])(ssl)?password=`)
+// strayPasswordPattern matches a password after any separator, but not a setting such as "-c app.password=…" in options.
+var strayPasswordPattern = regexp.MustCompile(`(?i)(^|[^\w.-])(ssl)?password=`)
 
 func hasStrayPassword(keyword, value string) bool {
 	switch keyword {
