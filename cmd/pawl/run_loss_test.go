@@ -109,6 +109,27 @@ func TestOnLossWarn(t *testing.T) {
 	p.wantErr("the command ended with code 0 (exit 75)")
 }
 
+// With a TTL of an hour, no renewal notices the loss before the command fails.
+func TestLossFoundByTheRelease(t *testing.T) {
+	t.Parallel()
+	server := redistest.Start(t)
+
+	for name, flags := range map[string][]string{
+		"plain":      {"--ttl", "1h"},
+		"lock-delay": {"--ttl", "1h", "--lock-delay", "10m"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := onRedis(t, server)
+			p, _ := s.hold(holds+"; exit 3", flags...)
+			server.Do("DEL", "pawl:{x}")
+
+			s.touch("go")
+			p.wantCode(75)
+			s.start("run", "-n", "x", "--", "true").wantCode(0)
+		})
+	}
+}
+
 // Somebody takes the lock away: there is no deadline to wait for.
 func TestForceReleaseStopsTheCommand(t *testing.T) {
 	eachBackend(t, func(t *testing.T, s *sandbox) {
