@@ -200,9 +200,10 @@ func testLocksWorkOnAPgxPool(t *testing.T, s product) {
 			t.Errorf("a query of the caller: %v", err)
 		}
 	}
-	if n := pool.Stat().AcquiredConns(); n > 1 {
-		t.Errorf("%d connections are in use while one place waits", n)
-	}
+	// The driver polls once when it begins to listen, and that statement may still be running.
+	eventually(t, "only the listener keeps a connection", func() bool {
+		return pool.Stat().AcquiredConns() == 1 && d1.Waiting() == "notifications"
+	})
 	mustRelease(t, d1, holder)
 	if err := a.get(within(t, soon)); err != nil {
 		t.Errorf("the first in line: %v", err)
