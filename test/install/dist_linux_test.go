@@ -25,7 +25,7 @@ func TestDist(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(bin, "go"), []byte(goWithoutBuilds), 0o777); err != nil {
 		t.Fatal(err)
 	}
-	repo.run("sh", "-c", `umask 077; PATH=$0:$PATH PLATFORMS='darwin/arm64 windows/amd64' scripts/dist`, bin)
+	repo.run("sh", "-c", `umask 077; PATH=$0:$PATH PLATFORMS='linux/amd64 darwin/arm64 windows/amd64' scripts/dist`, bin)
 
 	// An entry "./" would give its owner and its mode to the directory in which root unpacks the archive.
 	t.Run("an archive has only files that all can read", func(t *testing.T) {
@@ -38,6 +38,19 @@ func TestDist(t *testing.T) {
 		want := []string{"-rw-r--r-- LICENSE", "-rw-r--r-- LICENSES.txt", "-rwxr-xr-x pawl"}
 		if !slices.Equal(got, want) {
 			t.Errorf("got %q, want %q", got, want)
+		}
+	})
+
+	// GitHub renames an uploaded file with a tilde, so SHA256SUMS would not list what users download.
+	t.Run("a pre-release has a tilde only in its Debian version", func(t *testing.T) {
+		const name = "pawl_0.0.0-dev_amd64.deb"
+		if sums := repo.read("dist/v0.0.0-dev/SHA256SUMS"); !strings.Contains(sums, name) {
+			t.Fatalf("SHA256SUMS lacks %s:\n%s", name, sums)
+		}
+
+		version := repo.run("dpkg-deb", "--field", "dist/v0.0.0-dev/"+name, "Version")
+		if got, want := strings.TrimSpace(version), "0.0.0~dev"; got != want {
+			t.Errorf("the package has the version %q, want %q", got, want)
 		}
 	})
 
