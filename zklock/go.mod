@@ -4,7 +4,7 @@ go 1.26
 
 require (
 	github.com/go-zookeeper/zk v1.0.4
-	github.com/pawl-lock/pawl v0.0.0-20270102051424-f8d58e43ba37
+	github.com/pawl-lock/pawl v0.0.0-20270102084802-38b26bfc71b6
 )
 
 replace github.com/pawl-lock/pawl => ..
