@@ -1,13 +1,9 @@
 package install
 
 import (
-	"crypto/sha256"
-	"fmt"
-	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 )
@@ -18,7 +14,8 @@ type user struct{ env []string }
 // newUser returns a user whose mirror is repo. It shares the machine's module cache, because the build cache applies
 // only to sources at the same path.
 func newUser(t *testing.T, repo *repository) *user {
-	t.Cleanup(func() { forget(t, repo) })
+	lockCache(t)
+	t.Cleanup(func() { forget(t, repo) }) // runs before the lock is released
 	return &user{mirrorEnv(t, repo.dir)}
 }
 
@@ -35,28 +32,6 @@ func mirrorEnv(t *testing.T, dir string) []string {
 
 func goEnv(t *testing.T, name string) string {
 	return strings.TrimSpace(output(t, exec.Command("go", "env", name)))
-}
-
-// forget deletes the versions of repo, and the go command's clone of it, from the machine's module cache.
-func forget(t *testing.T, repo *repository) {
-	cache := goEnv(t, "GOMODCACHE")
-	versions := strings.Fields(repo.run("git", "log", "--all", "--abbrev=12", "--format=%h") +
-		repo.run("git", "tag", "--list", "v*"))
-	clone := filepath.Join(cache, "cache", "vcs", fmt.Sprintf("%x", sha256.Sum256([]byte("git3:https://"+root))))
-	paths := []string{clone, clone + ".info"}
-	for _, dir := range []string{filepath.Join(cache, root, ".."), filepath.Join(cache, "cache", "download", root)} {
-		filepath.WalkDir(dir, func(path string, _ fs.DirEntry, _ error) error {
-			if slices.ContainsFunc(versions, func(v string) bool { return strings.Contains(filepath.Base(path), v) }) {
-				paths = append(paths, path)
-			}
-			return nil
-		})
-	}
-	for _, path := range paths {
-		if err := os.RemoveAll(path); err != nil {
-			t.Error(err)
-		}
-	}
 }
 
 // newModule creates a module with one file, and returns its directory.
