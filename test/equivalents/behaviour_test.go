@@ -19,12 +19,23 @@ type scenario struct {
 	*testing.T
 	backend *memlock.Driver
 	began   time.Time
+
+	// ctx is cancelled after an hour. Renewals keep fake time running, so synctest cannot detect a wait without an end.
+	ctx context.Context
 }
 
 func inFakeTime(tests ...func(scenario)) func(*testing.T) {
 	return func(t *testing.T) {
 		for _, test := range tests {
-			synctest.Test(t, func(t *testing.T) { test(scenario{t, memlock.New(), time.Now()}) })
+			synctest.Test(t, func(t *testing.T) {
+				ctx, cancel := context.WithCancel(t.Context())
+				time.AfterFunc(time.Hour, cancel)
+
+				test(scenario{t, memlock.New(), time.Now(), ctx})
+				if ctx.Err() != nil {
+					t.Error("the scenario still waited after an hour")
+				}
+			})
 		}
 	}
 }
@@ -41,7 +52,7 @@ func (s scenario) other() *pawl.Mutex { return s.mutex(pawl.Options{}) }
 
 func (s scenario) lock(m *pawl.Mutex) *pawl.Lease {
 	s.Helper()
-	lease, err := m.Lock(s.Context())
+	lease, err := m.Lock(s.ctx)
 	s.want(err, nil)
 	s.Cleanup(func() { lease.Unlock() })
 	return lease
@@ -70,7 +81,7 @@ func ttlDoesNotLimitWork(s scenario) {
 	time.Sleep(10 * ttl)
 	s.want(lease.Err(), nil)
 
-	err := s.other().TryDo(s.Context(), nothing)
+	err := s.other().TryDo(s.ctx, nothing)
 	s.want(err, pawl.ErrHeld)
 	if held, _ := errors.AsType[*pawl.HeldError](err); held.Remaining <= 0 || held.Remaining > ttl {
 		s.Errorf("the hold expires in %v, want at most %v", held.Remaining, ttl)
@@ -82,10 +93,10 @@ func waitIsBounded(s scenario) {
 	time.AfterFunc(25*time.Second, func() { holder.Unlock() })
 
 	m := s.mutex(pawl.Options{Wait: 10 * time.Second})
-	s.want(m.Do(s.Context(), nothing), pawl.ErrHeld)
+	s.want(m.Do(s.ctx, nothing), pawl.ErrHeld)
 	s.wantClock(10 * time.Second)
 
-	ctx, cancel := context.WithTimeout(s.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(s.ctx, 10*time.Second)
 	defer cancel()
 	s.want(s.other().Do(ctx, nothing), pawl.ErrHeld)
 	s.wantClock(20 * time.Second)
@@ -98,14 +109,14 @@ func tryDoesNotWait(s scenario) {
 	s.lock(s.other())
 	m := s.mutex(pawl.Options{Wait: 10 * time.Second})
 
-	_, err := m.TryLock(s.Context())
+	_, err := m.TryLock(s.ctx)
 	s.want(err, pawl.ErrHeld)
-	s.want(m.TryDo(s.Context(), nothing), pawl.ErrHeld)
+	s.want(m.TryDo(s.ctx, nothing), pawl.ErrHeld)
 	s.wantClock(0)
 }
 
 func lossEndsWork(s scenario) {
-	err := s.other().Do(s.Context(), func(ctx context.Context) error {
+	err := s.other().Do(s.ctx, func(ctx context.Context) error {
 		s.backend.Expire(name)
 		time.Sleep(pawl.DefaultTTL)
 		s.want(context.Cause(ctx), pawl.ErrLost)
@@ -117,27 +128,27 @@ func lossEndsWork(s scenario) {
 func nestedTryReenters(s scenario) {
 	m := s.other()
 	nested := func(ctx context.Context) error { return m.TryDo(ctx, nothing) }
-	s.want(m.Do(s.Context(), nested), nil)
+	s.want(m.Do(s.ctx, nested), nil)
 
 	m = s.mutex(pawl.Options{NoReentry: true})
-	s.want(m.Do(s.Context(), nested), pawl.ErrHeld)
+	s.want(m.Do(s.ctx, nested), pawl.ErrHeld)
 }
 
 func onlyContextOfLeaseReenters(s scenario) {
 	m := s.mutex(pawl.Options{Wait: time.Minute})
-	s.want(m.Do(s.Context(), func(ctx context.Context) error { return m.Do(ctx, nothing) }), nil)
+	s.want(m.Do(s.ctx, func(ctx context.Context) error { return m.Do(ctx, nothing) }), nil)
 
 	lease := s.lock(m)
-	s.want(m.Do(lease.Context(s.Context()), nothing), nil)
+	s.want(m.Do(lease.Context(s.ctx), nothing), nil)
 	s.wantClock(0)
 
-	s.want(m.Do(s.Context(), nothing), pawl.ErrHeld)
+	s.want(m.Do(s.ctx, nothing), pawl.ErrHeld)
 	s.wantClock(time.Minute)
 }
 
 func fixedLeaseExpires(s scenario) {
 	lease := s.lock(s.mutex(pawl.Options{TTL: 30 * time.Second, NoKeepalive: true}))
-	<-lease.Context(s.Context()).Done()
+	<-lease.Context(s.ctx).Done()
 	s.wantClock(29 * time.Second)
 
 	s.lock(s.other())
@@ -147,7 +158,7 @@ func fixedLeaseExpires(s scenario) {
 func maxHoldFreesLater(s scenario) {
 	const maxHold = 30 * time.Second
 	lease := s.lock(s.mutex(pawl.Options{MaxHold: maxHold}))
-	<-lease.Context(s.Context()).Done()
+	<-lease.Context(s.ctx).Done()
 	s.wantClock(maxHold)
 
 	s.lock(s.other())
@@ -161,14 +172,14 @@ func waitsForFixedLease(s scenario) {
 	time.AfterFunc(15*time.Second, func() { holder.Unlock() })
 
 	m := s.mutex(pawl.Options{Wait: 10 * time.Second, TTL: 30 * time.Second, NoKeepalive: true})
-	s.want(m.Do(s.Context(), nothing), pawl.ErrHeld)
+	s.want(m.Do(s.ctx, nothing), pawl.ErrHeld)
 	s.wantClock(10 * time.Second)
 
 	lease := s.lock(m)
 	s.wantClock(15 * time.Second)
 
 	// The 30 s count from the acquisition.
-	<-lease.Done()
+	<-lease.Context(s.ctx).Done()
 	s.wantClock(44 * time.Second)
 	s.lock(s.other())
 	s.wantClock(45 * time.Second)
@@ -179,6 +190,6 @@ func lateUnlockIsHarmless(s scenario) {
 	next := s.lock(s.other())
 
 	s.want(lost.Unlock(), pawl.ErrLost)
-	s.want(s.other().TryDo(s.Context(), nothing), pawl.ErrHeld)
+	s.want(s.other().TryDo(s.ctx, nothing), pawl.ErrHeld)
 	s.want(next.Unlock(), nil)
 }
