@@ -4,7 +4,7 @@ go 1.26
 
 require (
 	github.com/go-zookeeper/zk v1.0.4
-	github.com/pawl-lock/pawl v0.0.0-20270102084802-38b26bfc71b6
+	github.com/pawl-lock/pawl v0.0.0-20270102113756-480557488d91
 )
 
 replace github.com/pawl-lock/pawl => ..
