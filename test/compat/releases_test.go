@@ -22,6 +22,7 @@ var releases = []*release{
 	{commit: "20ae15cb", peerAPI: []string{"api_97822b1.go", "api_b907bf7.go", "api_e5246f07.go", "api_924b26fb.go"}},
 	{commit: "c0519c61", peerAPI: []string{"api_97822b1.go", "api_b907bf7.go", "api_e5246f07.go", "api_924b26fb.go"}},
 	{commit: "704d71ec", peerAPI: []string{"api_97822b1.go", "api_b907bf7.go", "api_e5246f07.go", "api_924b26fb.go"}},
+	{commit: "b898efd9", peerAPI: []string{"api_97822b1.go", "api_b907bf7.go", "api_e5246f07.go", "api_924b26fb.go"}},
 }
 
 type release struct {
