@@ -55,7 +55,7 @@ func stopForTerminal(s syscall.Signal) {
 // resume continues the command, in the foreground if it wants the terminal and we have it.
 func (p *Process) resume() error {
 	p.mu.Lock()
-	wants := p.wantsTerminal
+	wants := p.wantsTerminal && !p.groups.ownEnded
 	p.mu.Unlock()
 	if wants && p.group != 0 {
 		p.tty.give(p.group)

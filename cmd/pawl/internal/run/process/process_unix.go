@@ -35,6 +35,7 @@ type Process struct {
 	mu            sync.Mutex
 	watchdog      *watchdogConn
 	killAt        int64
+	groups        groups
 	result        Result
 	wantsTerminal bool // the command should be in the foreground
 	closed        bool
@@ -44,7 +45,7 @@ type Process struct {
 // Start runs c. The watchdog kills it at killAt, an instant of Now, unless KillAt changes that; 0 means never. If Start
 // returns nil, the command is running and the caller must call Close.
 func Start(c Command, killAt int64) (*Process, error) {
-	p := &Process{c: c, killAt: killAt, ended: make(chan struct{}), gone: make(chan struct{})}
+	p := &Process{c: c, killAt: killAt, groups: newGroups(c), ended: make(chan struct{}), gone: make(chan struct{})}
 	adoptOrphans()
 	closeStrays()
 	fail := func(err error) (*Process, error) {
@@ -94,7 +95,7 @@ func (p *Process) run(started chan<- error) {
 		p.reap()
 		select {
 		case <-p.ended:
-			if !p.alive() {
+			if !p.remains() {
 				return
 			}
 			// SIGCHLD reports most remaining processes, since we adopt orphans. Poll for the others.
@@ -234,8 +235,19 @@ func firstLine(path string) string {
 
 // informLocked sends the watchdog all that it needs.
 func (p *Process) informLocked() {
-	p.watchdog.send('g', int64(p.group))
-	p.watchdog.send('p', int64(p.pid))
+	group, pid := p.group, p.pid
+	if p.groups.ownEnded {
+		group, pid = 0, 0
+	}
+	p.watchdog.send('g', int64(group))
+	p.watchdog.send('p', int64(pid))
+
+	p.watchdog.send('o', int64(p.groups.mark.SupervisorGroup))
+	p.watchdog.send('s', int64(p.groups.mark.Session))
+	for _, other := range p.groups.others {
+		p.watchdog.send('+', int64(other))
+	}
+
 	p.watchdog.send('k', p.killAt)
 }
 
@@ -244,35 +256,53 @@ func (p *Process) reap() {
 	for {
 		var ws unix.WaitStatus
 		pid, err := unix.Wait4(-1, &ws, unix.WNOHANG|unix.WUNTRACED, nil)
+		isFirst := pid == p.pid && !isClosed(p.ended) // Later, another process can get that ID.
 		switch {
 		case err == unix.EINTR:
 			continue
 		case err != nil || pid <= 0:
 			return
-		case pid == p.pid && ws.Stopped():
+		case isFirst && ws.Stopped():
 			p.stopped(ws.StopSignal())
 		case ws.Stopped():
-		case pid == p.pid:
-			p.mu.Lock()
-			p.result = Result{Code: ws.ExitStatus()}
-			if ws.Signaled() {
-				p.result = Result{Code: 128 + int(ws.Signal()), Signal: ws.Signal()}
-			}
-			p.mu.Unlock()
-			close(p.ended)
+		case isFirst:
+			p.onFirstExit(resultOf(ws))
 		default:
-			p.replaceWatchdog(pid)
+			p.onOtherExit(pid, resultOf(ws))
 		}
 	}
 }
 
-// replaceWatchdog starts a new watchdog if pid was the watchdog.
-func (p *Process) replaceWatchdog(pid int) {
+func resultOf(ws unix.WaitStatus) Result {
+	if ws.Signaled() {
+		return Result{Code: 128 + int(ws.Signal()), Signal: ws.Signal()}
+	}
+	return Result{Code: ws.ExitStatus()}
+}
+
+func (p *Process) onFirstExit(r Result) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.watchdog == nil || pid != p.watchdog.pid {
-		return
+	p.result = r
+	p.groups.onExit(r)
+	clear(p.groups.sent)
+	close(p.ended)
+}
+
+// onOtherExit handles the end of the watchdog or of an orphan.
+func (p *Process) onOtherExit(pid int, r Result) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	switch {
+	case p.watchdog != nil && pid == p.watchdog.pid:
+		p.replaceWatchdogLocked()
+	case isClosed(p.ended):
+		p.groups.onExit(r)
 	}
+}
+
+// replaceWatchdogLocked starts a new watchdog in place of one that has ended.
+func (p *Process) replaceWatchdogLocked() {
 	p.watchdog.w.Close()
 	p.watchdog = nil
 	if p.closed {
@@ -284,31 +314,10 @@ func (p *Process) replaceWatchdog(pid int) {
 	}
 }
 
-// alive reports whether anything of the group is left. The first process must have been reaped.
-func (p *Process) alive() bool {
-	if p.group == 0 || errors.Is(unix.Kill(-p.group, 0), unix.ESRCH) {
-		return false
-	}
-	// Members misses a process that is forked while it counts. Since we adopt orphans, the group has a child of ours
-	// unless the parent of its processes has left it.
-	if _, err := unix.Wait4(-p.group, nil, unix.WNOHANG, nil); err != unix.ECHILD {
-		return true
-	}
-	return watchdog.Members(p.group) != 0
-}
-
-// Members returns the number of living processes of the command's group, or -1 where that is not known.
-func (p *Process) Members() int {
-	if p.group == 0 {
-		return -1
-	}
-	return watchdog.Members(p.group)
-}
-
 // Ended is closed when the command's first process has ended.
 func (p *Process) Ended() <-chan struct{} { return p.ended }
 
-// Gone is closed when its whole group has ended.
+// Gone is closed when its whole group has ended and, if it was stopped, its other groups too.
 func (p *Process) Gone() <-chan struct{} { return p.gone }
 
 // Result returns how the first process ended; zero before Ended.
@@ -318,49 +327,7 @@ func (p *Process) Result() Result {
 	return p.result
 }
 
-// Signal sends a signal to the whole group. A group that has ended is no error.
-//
-// With Foreground, SIGINT, SIGQUIT and SIGTSTP are not sent while this process's group is in the foreground, because
-// the terminal has already sent them to the command.
-func (p *Process) Signal(s os.Signal) error {
-	n, ok := s.(syscall.Signal)
-	if !ok {
-		return errors.ErrUnsupported
-	}
-	select {
-	case <-p.gone:
-		return nil
-	default:
-	}
-	if n == syscall.SIGCONT {
-		return p.resume()
-	}
-	return p.send(n)
-}
-
-func (p *Process) send(n syscall.Signal) error {
-	to := -p.group
-	if p.group == 0 {
-		to = p.pid
-		switch n {
-		case syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTSTP:
-			if p.tty.inForeground() {
-				return nil
-			}
-		}
-		select {
-		case <-p.ended:
-			return nil
-		default:
-		}
-	}
-	if err := unix.Kill(to, n); err != nil && err != unix.ESRCH {
-		return err
-	}
-	return nil
-}
-
-// KillAt sets the instant of Now at which the watchdog kills the group, even if this process hangs; 0 means never.
+// KillAt sets the instant of Now at which the watchdog kills the command, even if this process hangs; 0 means never.
 func (p *Process) KillAt(t int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -368,7 +335,7 @@ func (p *Process) KillAt(t int64) {
 		return
 	}
 	p.killAt = t
-	if p.watchdog != nil && !p.closed {
+	if !p.closed {
 		p.watchdog.send('k', t)
 	}
 }
@@ -396,10 +363,11 @@ func (p *Process) Dismiss() {
 	p.tty.takeBack(p.group)
 	p.atTTY = p.tty.inForeground()
 	p.tty.close()
-	if p.watchdog != nil { // It stays, for Command.Hold.
-		p.watchdog.send('g', 0)
-		p.watchdog.send('p', 0)
-	}
+
+	// The watchdog stays, for Command.Hold.
+	p.watchdog.send('s', watchdog.NoSession)
+	p.watchdog.send('g', 0)
+	p.watchdog.send('p', 0)
 }
 
 // Close is Dismiss, and ends the watchdog.
@@ -422,5 +390,14 @@ func wait(pid int) {
 		if _, err := unix.Wait4(pid, nil, 0, nil); err != unix.EINTR {
 			return
 		}
+	}
+}
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
 	}
 }

@@ -102,6 +102,9 @@ func (p *Process) Signal(s os.Signal) error {
 	return p.p.Kill()
 }
 
+// Stopping does nothing here: there are no groups.
+func (p *Process) Stopping() {}
+
 // KillAt does nothing here: there is no watchdog.
 func (p *Process) KillAt(int64) {}
 

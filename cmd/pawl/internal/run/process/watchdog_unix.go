@@ -38,7 +38,7 @@ func startWatchdog(c Command) (*watchdogConn, error) {
 		files = append(files, c.Hold.Fd())
 	}
 	pid, err := syscall.ForkExec(path, argv, &syscall.ProcAttr{
-		Env:   os.Environ(),
+		Env:   c.Env, // for the run's mark
 		Files: files,
 		Sys:   &syscall.SysProcAttr{Setsid: true}, // out of reach of Ctrl-C, hangups and signals to our group
 	})
@@ -50,8 +50,11 @@ func startWatchdog(c Command) (*watchdogConn, error) {
 }
 
 // send writes one message. The write times out, because the watchdog may be stopped. A dead watchdog is noticed when
-// it is reaped.
+// it is reaped. g is nil if that one could not be replaced.
 func (g *watchdogConn) send(what byte, n int64) {
+	if g == nil {
+		return
+	}
 	g.w.SetWriteDeadline(time.Now().Add(100 * time.Millisecond))
 	fmt.Fprintf(g.w, "%c%019d", what, n)
 }

@@ -2,6 +2,7 @@ package watchdog
 
 import (
 	"os"
+	"slices"
 	"strconv"
 	"syscall"
 	"unsafe"
@@ -19,26 +20,33 @@ func Now() int64 {
 // setName sets the name that ps and killall see.
 func setName(s string) { os.WriteFile("/proc/self/comm", []byte(s), 0) }
 
-// Members counts the processes of a group, without zombies. It returns -1 if that is not known.
-func Members(group int) int {
+// processes returns the IDs of all processes, or nil if /proc cannot be read.
+func processes() (pids []int) {
 	dir, err := os.Open("/proc")
 	if err != nil {
-		return -1
+		return nil
 	}
 	defer dir.Close()
 	names, err := dir.Readdirnames(-1)
 	if err != nil {
-		return -1
+		return nil
 	}
-	n, seen := 0, false
+
 	for _, name := range names {
-		pid, err := strconv.Atoi(name)
-		if err != nil {
-			continue
+		if pid, err := strconv.Atoi(name); err == nil {
+			pids = append(pids, pid)
 		}
-		of, err := syscall.Getpgid(pid)
+	}
+	return pids
+}
+
+// Members counts the processes of some groups, without zombies. It returns -1 if that is not known.
+func Members(groups ...int) int {
+	n, seen := 0, false
+	for _, pid := range processes() {
+		group, err := syscall.Getpgid(pid)
 		seen = seen || err == nil
-		if err == nil && of == group && !ended(name) {
+		if err == nil && slices.Contains(groups, group) && !ended(pid) {
 			n++
 		}
 	}
@@ -49,8 +57,9 @@ func Members(group int) int {
 }
 
 // ended reports whether a process is gone or a zombie.
-func ended(pid string) bool {
-	b, err := os.ReadFile("/proc/" + pid + "/stat") // pid (comm) state …; comm may hold anything
+func ended(pid int) bool {
+	dir := "/proc/" + strconv.Itoa(pid)
+	b, err := os.ReadFile(dir + "/stat") // pid (comm) state …; comm may hold anything
 	i := len(b) - 1
 	for i >= 0 && b[i] != ')' {
 		i--
@@ -58,6 +67,6 @@ func ended(pid string) bool {
 	if err != nil || i+2 >= len(b) || b[i+2] != 'Z' && b[i+2] != 'X' {
 		return err != nil
 	}
-	threads, _ := os.ReadDir("/proc/" + pid + "/task") // The state is only that of the main thread.
+	threads, _ := os.ReadDir(dir + "/task") // The state is only that of the main thread.
 	return len(threads) <= 1
 }

@@ -9,6 +9,9 @@ import "time"
 func Now() int64 { return time.Now().UnixNano() }
 
 // Members returns -1, for unknown, so a group that has only zombies counts as alive.
-func Members(int) int { return -1 }
+func Members(...int) int { return -1 }
+
+// Groups returns nil: the mark is read only on Linux.
+func (Mark) Groups([]int) []int { return nil }
 
 func setName(string) {}

@@ -3,11 +3,11 @@
 package watchdog
 
 import (
-	"errors"
 	"io"
 	"os"
 	"os/signal"
 	"runtime"
+	"slices"
 	"strconv"
 	"syscall"
 	"time"
@@ -18,10 +18,33 @@ import (
 //
 //	g N    the command's process group; 0: there is none, only p
 //	p N    the command's first process
+//	o N    Mark.SupervisorGroup
+//	s N    Mark.Session; the rest of the mark is in the watchdog's environment
+//	+ N    another group of the command, which may lose its mark
+//	- N    that group has ended
 //	k T    kill at T of Now unless a later message says otherwise; 0: never
 type message struct {
 	what byte
 	n    int64
+}
+
+func (m message) applyTo(c *command) {
+	switch n := int(m.n); m.what {
+	case 'g':
+		c.group = n
+	case 'p':
+		c.pid = n
+	case 'o':
+		c.mark.SupervisorGroup = n
+	case 's':
+		c.mark.Session = n
+	case '+':
+		c.others = append(c.others, n)
+	case '-':
+		c.others = slices.DeleteFunc(c.others, func(group int) bool { return group == n })
+	case 'k':
+		c.killAt = m.n
+	}
 }
 
 func read(in io.Reader) <-chan message {
@@ -60,65 +83,50 @@ func run(in io.Reader, out io.Writer, scratch string) int {
 	for _, sig := range Crashing() {
 		signal.Ignore(sig)
 	}
+
 	messages := read(in)
-	var group, pid int
-	var killAt int64
-	kill := func() error {
-		switch {
-		case group > 1:
-			return syscall.Kill(-group, syscall.SIGKILL)
-		case pid > 1:
-			return syscall.Kill(pid, syscall.SIGKILL)
-		}
-		return nil
-	}
+	c := command{mark: NewMark(os.Environ())}
 	tick := time.NewTimer(0)
 	for {
 		wait := time.Second // timers pause while the machine is suspended; Now does not
-		if killAt != 0 {
-			wait = min(wait, max(0, time.Duration(killAt-Now())))
+		if c.killAt != 0 {
+			wait = min(wait, max(0, time.Duration(c.killAt-Now())))
 		}
 		tick.Reset(wait)
+
 		select {
-		case o, ok := <-messages:
-			switch {
-			case !ok:
-				if scratch != "" {
-					defer os.Remove(scratch)
-				}
-				if err := kill(); err == nil && (group != 0 || pid != 0) {
-					io.WriteString(out, "pawl: watchdog: pawl has died: the command was killed\n")
-				} else if err != nil && !errors.Is(err, syscall.ESRCH) {
-					io.WriteString(out, "pawl: watchdog: pawl has died and the command cannot be killed: "+err.Error()+
-						"\n")
-					return 1
-				}
-				awaitEnd(group)
-				awaitUnlocked(scratch)
-				return 0
-			case o.what == 'g':
-				group = int(o.n)
-			case o.what == 'p':
-				pid = int(o.n)
-			case o.what == 'k':
-				killAt = o.n
+		case m, ok := <-messages:
+			if !ok {
+				return onSupervisorDeath(&c, out, scratch)
 			}
+			m.applyTo(&c)
 		case <-tick.C:
-			if killAt != 0 && Now() >= killAt {
-				kill()
-				killAt = 0
+			if c.killAt != 0 && Now() >= c.killAt {
+				c.kill()
+				c.killAt = 0
 			}
 		}
 	}
 }
 
-// awaitEnd waits up to 10 s until a killed group has ended.
-func awaitEnd(group int) {
-	for end := time.Now().Add(10 * time.Second); group > 1 && time.Now().Before(end); time.Sleep(2 * time.Millisecond) {
-		if syscall.Kill(-group, 0) != nil || Members(group) == 0 {
-			return
-		}
+// onSupervisorDeath kills the command, and returns the watchdog's exit code when the lock may pass on.
+func onSupervisorDeath(c *command, out io.Writer, scratch string) int {
+	if scratch != "" {
+		defer os.Remove(scratch)
 	}
+
+	err := c.kill()
+	switch err {
+	case syscall.ESRCH:
+	case nil:
+		io.WriteString(out, "pawl: watchdog: pawl has died: the command was killed\n")
+	default:
+		io.WriteString(out, "pawl: watchdog: pawl has died and the command cannot be killed: "+err.Error()+"\n")
+		return 1
+	}
+
+	awaitUnlocked(scratch)
+	return 0
 }
 
 // awaitUnlocked waits until no process has a lock on a file. Nested runs lock the scratch file, and may be outside the

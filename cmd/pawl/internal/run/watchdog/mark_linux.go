@@ -1,0 +1,109 @@
+package watchdog
+
+import (
+	"os"
+	"slices"
+	"strconv"
+	"syscall"
+	"time"
+)
+
+// A scan of /proc is not atomic, so one that finds nothing is repeated.
+const (
+	// A scan misses a process that is forked meanwhile, and whose parent exits.
+	minScans = 2
+
+	// The environment of a process is empty during exec. After env -i it stays so, which is why there is a limit.
+	maxScans = 10
+	execWait = 5 * time.Millisecond
+)
+
+// Groups returns the run's process groups: those in which a process has the mark, and those of known that still exist
+// in the session. A group stays the run's when its marked process has ended, so callers pass their last result.
+func (m Mark) Groups(known []int) []int {
+	if m.Session == NoSession || m.owner == "" || m.token == "" {
+		return nil
+	}
+
+	for scans := 1; scans <= maxScans; scans++ {
+		groups, sawEmptyEnvironment := m.scan(known)
+		switch {
+		case len(groups) > 0:
+			return groups
+		case sawEmptyEnvironment:
+			time.Sleep(execWait)
+		case scans >= minScans:
+			return nil
+		}
+	}
+	return nil
+}
+
+// scan reads /proc once for Groups.
+func (m Mark) scan(known []int) (groups []int, sawEmptyEnvironment bool) {
+	for _, pid := range processes() {
+		group, eligible := m.groupOf(pid)
+		if !eligible || slices.Contains(groups, group) {
+			continue
+		}
+		if slices.Contains(known, group) {
+			groups = append(groups, group)
+			continue
+		}
+
+		env, err := environment(pid)
+		switch {
+		case err != nil: // It has ended, or belongs to another user.
+		case slices.Contains(env, m.owner) && slices.Contains(env, m.token):
+			groups = append(groups, group)
+		case len(env) == 0 && !ended(pid):
+			sawEmptyEnvironment = true
+		}
+	}
+	return groups, sawEmptyEnvironment
+}
+
+// groupOf returns the group of a process, and whether that can be the run's.
+func (m Mark) groupOf(pid int) (group int, eligible bool) {
+	// To kill(2), the group 0 is the caller's own, and the group 1 is every process.
+	group, err := syscall.Getpgid(pid)
+	if err != nil || group <= 1 || group == m.SupervisorGroup {
+		return 0, false
+	}
+
+	// The session is read last, so that a concurrent setsid cannot pair its new group with the old session.
+	session, _, errno := syscall.RawSyscall(syscall.SYS_GETSID, uintptr(pid), 0, 0)
+	return group, errno == 0 && int(session) == m.Session
+}
+
+// environment returns the entries with which a process was started.
+func environment(pid int) ([]string, error) {
+	f, err := os.Open("/proc/" + strconv.Itoa(pid) + "/environ")
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+
+	// It has to be read in one call, because an exec between two calls would cut it short.
+	for size := 16 << 10; ; size *= 4 {
+		b := make([]byte, size)
+		n, err := syscall.Pread(int(f.Fd()), b, 0)
+		if err != nil {
+			return nil, err
+		}
+		if n < size {
+			return splitAtNUL(b[:n]), nil
+		}
+	}
+}
+
+func splitAtNUL(b []byte) (entries []string) {
+	start := 0
+	for i, c := range b {
+		if c == 0 {
+			entries = append(entries, string(b[start:i]))
+			start = i + 1
+		}
+	}
+	return entries
+}

@@ -1,0 +1,51 @@
+package watchdog
+
+import (
+	"crypto/rand"
+	"os/exec"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	"golang.org/x/sys/unix"
+)
+
+// startInGroup starts a script in a new process group, and returns that and the mark of its environment.
+func startInGroup(t *testing.T, script string, env ...string) (int, Mark) {
+	c := exec.Command("/bin/sh", "-c", script, script)
+	c.Env = env
+	c.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	if err := c.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		c.Process.Kill()
+		c.Wait()
+	})
+
+	mark := NewMark(env)
+	mark.Session, _ = unix.Getsid(0)
+	return c.Process.Pid, mark
+}
+
+func TestMarkIsFoundDuringExec(t *testing.T) {
+	const execAgain = `i=0; while [ $i -lt 2000 ]; do i=$((i+1)); done; exec /bin/sh -c "$0" "$0"`
+	group, mark := startInGroup(t, execAgain, "LARGE="+strings.Repeat("x", 100_000), "PAWL_OWNER="+rand.Text(), "PAWL_TOKEN=1")
+
+	for i := range 2000 {
+		if got := mark.Groups(nil); !slices.Equal(got, []int{group}) {
+			t.Fatalf("call %d has found the groups %v, want %d", i, got, group)
+		}
+	}
+}
+
+// The ID of a group that has ended can pass to a stranger.
+func TestKnownGroupCountsOnlyInTheSession(t *testing.T) {
+	group, mark := startInGroup(t, "exec sleep 600", "PAWL_OWNER="+rand.Text(), "PAWL_TOKEN=1")
+	mark.Session = group
+
+	if got := mark.Groups([]int{group}); got != nil {
+		t.Errorf("found the groups %v", got)
+	}
+}
