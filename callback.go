@@ -13,7 +13,7 @@ import (
 )
 
 // This file keeps hooks and loggers from harming the client: it calls them in the background, recovers their panics,
-// and limits repeated log records.
+// and limits repeated log records. It also ends the process after a panic that the client cannot survive.
 
 // maxCallbacks bounds a callbackQueue. It is large enough for one event about each of 100,000 leases.
 const maxCallbacks = 1 << 17
@@ -105,6 +105,21 @@ func (c *Client) recoverHook(hook string) {
 	if p := recover(); p != nil && c.reported.First(hook+" panicked") {
 		c.warn("pawl: Options."+hook+" panicked", "panic", p, "stack", string(debug.Stack()))
 	}
+}
+
+// crashOnPanic is deferred by Lock and Unlock while they change a queue on their caller's goroutine. A panic there, as
+// of a driver or a context, can leave core.mu locked and the queue half changed. If the caller recovered, as net/http
+// does, the client would neither renew nor cancel its other leases. So the panic is repeated on a new goroutine, where
+// nothing can recover it.
+func crashOnPanic() {
+	value := recover()
+	if value == nil {
+		return
+	}
+
+	message := fmt.Sprintf("pawl: the client cannot continue after a panic: %v\n\n%s", value, debug.Stack())
+	go func() { panic(message) }()
+	select {}
 }
 
 // logInterval is the time between two log records about a problem that persists.

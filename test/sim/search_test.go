@@ -137,6 +137,7 @@ func (s *search) try(t *testing.T, seed uint64) {
 		s.took += time.Since(began)
 		return
 	}
+	defer s.recordSeed(t, seed)()
 	r := runAndCollect(t, s.backend, p, logNothing)
 	s.calls += r.calls
 	s.waited += r.waited
@@ -160,12 +161,24 @@ func (s *search) try(t *testing.T, seed uint64) {
 	t.Errorf("VIOLATION: %s, seed %d: %v", s.backend.name, seed, r.violations)
 }
 
+// recordSeed writes the flags that repeat a seed to a file, until remove is called. So the file remains if a panic inside
+// the client ends the process.
+func (s *search) recordSeed(t *testing.T, seed uint64) (remove func()) {
+	path := outPath(fmt.Sprintf("pawl-sim-running-%d.txt", os.Getpid()))
+	flags := fmt.Appendf(nil, "-backends %s -from %d\n", s.backend.name, seed)
+	if err := os.WriteFile(path, flags, 0o666); err != nil {
+		t.Fatal(err)
+	}
+	return func() { os.Remove(path) }
+}
+
+func outPath(name string) string { return filepath.Join(cmp.Or(*outFlag, os.TempDir()), name) }
+
 // report shrinks and saves a program that has the violation v.
 func (s *search) report(t *testing.T, p *workload.Program, v workload.Violation) {
 	seed := p.Seed
 	p, v = s.shrink(t, p, v)
-	dir := cmp.Or(*outFlag, os.TempDir())
-	path := filepath.Join(dir, fmt.Sprintf("%s-%s-%d.json", s.backend.name, v.Check, seed))
+	path := outPath(fmt.Sprintf("%s-%s-%d.json", s.backend.name, v.Check, seed))
 	writeProgram(t, path, p)
 	t.Errorf("VIOLATION: %s, seed %d: %v\n%v\nmake replay PROGRAM=%s", s.backend.name, seed, v, p, path)
 }
