@@ -72,6 +72,7 @@ func testServer(t *testing.T, s *server) {
 
 	t.Run("EachRequest", s.testEachRequest)
 	t.Run("Outage", s.testOutage)
+	t.Run("OutageAfterGrant", s.testOutageAfterGrant)
 	t.Run("FailedRenewals", s.testFailedRenewals)
 }
 

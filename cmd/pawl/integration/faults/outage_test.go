@@ -4,10 +4,14 @@ package faults
 
 import (
 	"encoding/hex"
+	"fmt"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
+
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 // lastingFrom returns a rule with the fault f for the first request that contains text, and for all later requests.
@@ -66,6 +70,63 @@ func (s *server) testOutage(t *testing.T) {
 				})
 			}
 		}
+	}
+}
+
+// testOutageAfterGrant lets the server apply each request of acquire in turn, and fail from then on. If that leaves a hold
+// without a ticket, the message must say so.
+func (s *server) testOutageAfterGrant(t *testing.T) {
+	for name, sig := range map[string]syscall.Signal{"signal": syscall.SIGTERM, "timeout": 0} {
+		for _, f := range []fault{silence, closeBefore} {
+			t.Run(name+"/"+string(f), func(t *testing.T) {
+				t.Parallel()
+				s.newTrial(t, nil).acquireTicket() // Redis now has the script.
+
+				for n := int64(1); n <= 20; n++ {
+					trial, c := s.acquireIntoOutage(t, n, f, sig)
+					if len(trial.holders()) > 0 && c.stdout() == "" {
+						c.wantExpiry(trial.holders()[0].Remaining)
+						return
+					}
+				}
+				t.Error("no request has left a hold")
+			})
+		}
+	}
+}
+
+// acquireIntoOutage runs acquire to its end. The response to request number n, counted from the first one for the lock,
+// is lost. pawl then gets sig, and all later requests have the fault f.
+func (s *server) acquireIntoOutage(t *testing.T, n int64, f fault, sig syscall.Signal) (*trial, *call) {
+	var requests atomic.Int64
+	fromFirstRequest := lastingFrom(namePrefix, f)
+	trial := s.newTrial(t, func(request string) fault {
+		if fromFirstRequest(request) == noFault {
+			return noFault
+		}
+		switch i := requests.Add(1); {
+		case i < n:
+			return noFault
+		case i == n:
+			return closeAfter
+		}
+		return f
+	})
+
+	c := trial.start("acquire --ttl 1h -w 3s NAME")
+	testkit.Eventually(t, fmt.Sprint("pawl repeats request ", n), func() bool { return requests.Load() > n || c.stderr() != "" })
+	c.cmd.Process.Signal(sig)
+	<-c.done
+	return trial, c
+}
+
+// wantExpiry checks that c has named the time at which a hold expires.
+func (c *call) wantExpiry(remaining time.Duration) {
+	c.t.Helper()
+	_, text, _ := strings.Cut(c.stderr(), "may stay held until it expires at ")
+	at, err := time.Parse(time.RFC3339+".\n", text)
+	if err != nil || (time.Until(at)-remaining).Abs() > time.Minute || strings.Contains(c.stderr(), "before the lock was acquired") {
+		c.t.Errorf("a hold remains for %v, and the messages are: %s", remaining, c.stderr())
 	}
 }
 

@@ -119,6 +119,15 @@ func (d *failingDetacher) Detach(context.Context, driver.Hold) error {
 	return io.EOF
 }
 
+// clientThrough returns a client that detaches its holds in d, and sends its other requests to faulty.
+func (d *failingDetacher) clientThrough(faulty driver.Driver) *pawl.Client {
+	return pawl.New(struct {
+		driver.Driver
+		driver.Attacher
+		driver.Detacher
+	}{faulty, d, d})
+}
+
 func acquireRequest(wait time.Duration) *request {
 	g := &globals{timeout: 10 * time.Second, log: printer{w: console.Output{Raw: io.Discard}}}
 	return &request{g: g, name: "x", detached: true, fair: true, wait: wait, conflict: exitConflict}
@@ -156,11 +165,7 @@ func TestAcquireQueuesAgainOnlyWithinItsWait(t *testing.T) {
 			}
 			return c.Send(ctx)
 		})
-		locks := pawl.New(struct {
-			driver.Driver
-			driver.Attacher
-			driver.Detacher
-		}{silent, store, store})
+		locks := store.clientThrough(silent)
 		defer locks.Close()
 
 		const wait = 100 * time.Millisecond
@@ -170,6 +175,49 @@ func TestAcquireQueuesAgainOnlyWithinItsWait(t *testing.T) {
 			t.Errorf("%v after %v, want an error after %v", err, took, wait)
 		}
 	})
+}
+
+// The first grant cannot be detached, and the backend refuses every later request.
+func TestRefusalAfterAFailedDetach(t *testing.T) {
+	heldBy := func(id string) *driver.HeldError {
+		return &driver.HeldError{By: driver.HeldBy{Hold: driver.Hold{ID: id}}}
+	}
+	for name, c := range map[string]struct {
+		refusal func(ownHold string) *driver.HeldError
+		code    int
+	}{
+		"a locked directory": {func(string) *driver.HeldError { return &driver.HeldError{Ahead: -1} }, exitUnavailable},
+		"its own hold":       {heldBy, exitUnavailable},
+		"another holder":     {func(string) *driver.HeldError { return heldBy("other") }, exitConflict},
+		"another waiter":     {func(string) *driver.HeldError { return &driver.HeldError{Ahead: 1} }, exitConflict},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				store := &failingDetacher{memlock.New(), 1}
+				var ownHold string
+				refusing := testkit.WithFault(store, func(ctx context.Context, call testkit.Call) error {
+					switch {
+					case call.Method != "Try":
+					case ownHold == "":
+						ownHold = call.Request.ID
+					default:
+						return c.refusal(ownHold)
+					}
+					return call.Send(ctx)
+				})
+				locks := store.clientThrough(refusing)
+				defer locks.Close()
+
+				_, _, err := acquireRequest(time.Minute).awaitDetached(locks, nil)
+
+				f := &failure{}
+				errors.As(err, &f)
+				if f.code != c.code {
+					t.Errorf("exit %d (%v), want %d", f.code, err, c.code)
+				}
+			})
+		})
+	}
 }
 
 func TestConflictWithoutAHolderClaimsNone(t *testing.T) {

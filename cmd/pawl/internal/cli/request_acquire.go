@@ -138,5 +138,5 @@ func (r *request) notAcquired(err error, waited time.Duration) error {
 	if !r.nonblock {
 		text += "; timed out after " + console.Short(r.waitUsed+waited)
 	}
-	return &failure{code: r.conflict, text: fmt.Sprintf("%q: %s (exit %d)", r.name, text, r.conflict)}
+	return &failure{code: r.conflict, err: held, text: fmt.Sprintf("%q: %s (exit %d)", r.name, text, r.conflict)}
 }

@@ -147,7 +147,10 @@ func (r *request) interruptible(signals <-chan os.Signal, cancel context.CancelC
 }
 
 func (r *request) interrupted(s os.Signal) error {
-	code := 128 + process.Number(s)
-	return &failure{code: code, signal: s,
-		text: fmt.Sprintf("%q: interrupted by %s before the lock was acquired", r.name, process.SignalName(s))}
+	before := "the lock was acquired"
+	if r.detached { // The backend may have granted a request, and nothing ends that hold before its long TTL.
+		before = "a ticket was printed"
+	}
+	return &failure{code: 128 + process.Number(s), signal: s,
+		text: fmt.Sprintf("%q: interrupted by %s before %s", r.name, process.SignalName(s), before)}
 }
