@@ -8,6 +8,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/sqllock"
+	"github.com/pawl-lock/pawl/sqllock/sqltest"
 )
 
 // findings is the result of Examine, by check.
@@ -86,4 +87,33 @@ func TestExamineWithoutPrivileges(t *testing.T) {
 			all.want(t, check, driver.Warning, "cannot tell")
 		}
 	})
+}
+
+// The server is configured for a group, but has not joined one.
+func TestExamineGroupReplication(t *testing.T) {
+	t.Parallel()
+	s := mariadb(t)
+	wantNoWarning := func(when string) {
+		t.Helper()
+		if f, ok := s.examineAs(t, "pawl")["cluster"]; ok {
+			t.Errorf("%s: %+v", when, f)
+		}
+	}
+	wantNoWarning("without the plugin")
+	if !sqltest.UsesMySQL() { // MariaDB has no such plugin.
+		return
+	}
+
+	s.exec(t, "INSTALL PLUGIN group_replication SONAME 'group_replication.so'")
+	s.exec(t, "SET GLOBAL group_replication_consistency = EVENTUAL")
+	wantNoWarning("without a group")
+
+	s.exec(t, "SET GLOBAL group_replication_group_name = 'aaaaaaaa-aaaa-aaaa-aaaa-aaaaaaaaaaaa'")
+	s.examineAs(t, "pawl").want(t, "cluster", driver.Warning, "EVENTUAL")
+
+	s.exec(t, "SET GLOBAL group_replication_consistency = BEFORE_ON_PRIMARY_FAILOVER")
+	wantNoWarning("with the advised settings")
+
+	s.exec(t, "SET GLOBAL group_replication_single_primary_mode = OFF")
+	s.examineAs(t, "pawl").want(t, "cluster", driver.Warning, "several primaries")
 }
