@@ -33,20 +33,27 @@ func client(t *testing.T, backend *memlock.Driver) *pawl.Client {
 	return locks
 }
 
-func TestOrderIsCreatedOnceDespiteAPanicAfterTheCommit(t *testing.T) {
+// openDatabase returns a SQLite database with one table of the test and that of the records.
+func openDatabase(t *testing.T, createTable string) (*sql.DB, record.Table) {
 	db, err := sql.Open("sqlite", "file:"+filepath.Join(t.TempDir(), "shop.db"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer db.Close()
+	t.Cleanup(func() { db.Close() })
+
 	records := record.Table{Dialect: fence.SQLite}
 	createRecords, err := records.CreateTable()
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := db.Exec(createRecords + "; CREATE TABLE orders (id INTEGER PRIMARY KEY)"); err != nil {
+	if _, err := db.Exec(createRecords + "; " + createTable); err != nil {
 		t.Fatal(err)
 	}
+	return db, records
+}
+
+func TestOrderIsCreatedOnceDespiteAPanicAfterTheCommit(t *testing.T) {
+	db, records := openDatabase(t, "CREATE TABLE orders (id INTEGER PRIMARY KEY)")
 	insert := func(ctx context.Context, tx *sql.Tx) (id int64, err error) {
 		err = tx.QueryRowContext(ctx, "INSERT INTO orders DEFAULT VALUES RETURNING id").Scan(&id)
 		return id, err

@@ -2,9 +2,12 @@ package recipes
 
 import (
 	"context"
+	"database/sql"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -12,6 +15,7 @@ import (
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/memlock"
+	"github.com/pawl-lock/pawl/record"
 )
 
 // distantDriver delays each acquisition.
@@ -72,6 +76,76 @@ func TestShardsReturnAPermanentError(t *testing.T) {
 		err := BillHourly(t.Context(), locks, 4, func(context.Context, int) error { return nil })
 		if !errors.Is(err, pawl.ErrInvalid) {
 			t.Errorf("got %v, want ErrInvalid", err)
+		}
+	})
+}
+
+// The first node shuts down after half of the rows. The second one repeats the tick, and then runs the next.
+func TestShardsBillEachRowOnceDespiteAShutdown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const rows, ticks = 10, 2
+		db, records := openDatabase(t, "CREATE TABLE charges (id INTEGER, tick INTEGER)")
+		backend := memlock.New()
+
+		visits := 0
+		runNode := func(shutDownAtVisit int) {
+			ctx, shutDown := context.WithTimeout(t.Context(), 90*time.Minute)
+			defer shutDown()
+			locks := client(t, backend)
+			BillHourly(ctx, locks, 1, func(ctx context.Context, _ int) error {
+				for id := range rows {
+					if err := billRow(ctx, locks, db, records, id); err != nil {
+						return err
+					}
+					visits++
+					if visits == shutDownAtVisit {
+						shutDown()
+					}
+				}
+				return nil
+			})
+		}
+		runNode(rows / 2)
+		runNode(0)
+
+		if want := rows/2 + ticks*rows; visits != want {
+			t.Errorf("the nodes have visited %d rows, want %d", visits, want)
+		}
+		var charges, distinct int
+		err := db.QueryRow("SELECT count(*), count(DISTINCT id || ':' || tick) FROM charges").Scan(&charges, &distinct)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if charges != ticks*rows || distinct != charges {
+			t.Errorf("VIOLATION: %d charges, of which %d are distinct, want %d", charges, distinct, ticks*rows)
+		}
+	})
+}
+
+// billRow follows the advice of the recipe.
+func billRow(ctx context.Context, locks *pawl.Client, db *sql.DB, records record.Table, id int) error {
+	key := fmt.Sprint("bill:", id, ":", pawl.Tick(ctx).Unix())
+	_, err := record.OnceInTx(ctx, locks, db, records, key, 24*time.Hour, func(ctx context.Context, tx *sql.Tx) (bool, error) {
+		_, err := tx.ExecContext(ctx, "INSERT INTO charges VALUES (?, ?)", id, pawl.Tick(ctx).Unix())
+		return true, err
+	})
+	return err
+}
+
+func TestShardContinuesAfterARunThatHangs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, stop := context.WithTimeout(t.Context(), 150*time.Minute)
+		defer stop()
+
+		var runs atomic.Int64
+		BillHourly(ctx, client(t, memlock.New()), 1, func(ctx context.Context, _ int) error {
+			if runs.Add(1) == 1 {
+				<-ctx.Done()
+			}
+			return ctx.Err()
+		})
+		if runs.Load() != 3 {
+			t.Errorf("%d runs in three ticks", runs.Load())
 		}
 	})
 }
