@@ -33,6 +33,30 @@ func TestNoReentryOption(t *testing.T) {
 	})
 }
 
+// The manual warns of the first two cases, and advises the third.
+func TestGoroutineStartedInsideDo(t *testing.T) {
+	bubble(t, func(t *testing.T, _ *memlock.Driver, locks *pawl.Client) {
+		m := locks.Mutex("account")
+		runsBeside := func(choose func(inner context.Context) context.Context) (beside bool) {
+			done := make(chan error, 1)
+			wantIs(t, m.Do(t.Context(), func(ctx context.Context) error {
+				go func() { done <- m.Do(choose(ctx), nothing) }()
+				synctest.Wait()
+				beside = len(done) > 0
+				return nil
+			}), nil)
+			wantIs(t, <-done, nil)
+			return beside
+		}
+
+		want(t, "with the context of Do", runsBeside(func(ctx context.Context) context.Context { return ctx }), true)
+		want(t, "after WithoutCancel", runsBeside(context.WithoutCancel), true)
+		if runsBeside(func(context.Context) context.Context { return t.Context() }) {
+			t.Error("VIOLATION: a goroutine with the outer context has run beside its parent")
+		}
+	})
+}
+
 func TestNestedReadersDoNotRefuseEachOther(t *testing.T) {
 	locks := pawl.New(memlock.New())
 	defer locks.Close()

@@ -56,7 +56,9 @@ COMMAND is executed directly, without a shell. Flags end at NAME.
 pawl renews the lease while the command runs. If it cannot, the command's process
 group gets SIGTERM and then SIGKILL, before the lease expires. It gets them after a
 force-release too, but can then run beside the next holder until pawl notices, plus
---kill-after. The lock is released when the whole group has ended.
+--kill-after. The lock is released when the whole group has ended. On Linux, pawl
+also stops and awaits the other groups of a command that it stops, such as that of
+timeout(1). It leaves a new session (setsid, su -c) alone.
 
 A pawl run inside COMMAND with the same backend and NAME joins the lock.`,
 		Example: `  pawl run backup -- pg_dump -f /var/backups/db.sql db
@@ -150,6 +152,8 @@ With --schedule:
     is blocked by an earlier run    pawl exits with 1 (-E)
     has failed or was skipped, or
     its outcome is unknown          pawl exits with 65
+  Give each job its own NAME: of two lines with one NAME that are due together, only one
+  runs. To keep jobs from overlapping, nest a pawl run with a common NAME in each.
   A tick is skipped if the next one becomes due while pawl waits for the backend or for
   an earlier run, unless pawl takes over from a node that has died. If an earlier run was
   the reason and you pass -E, pawl exits with that code instead of 65.
