@@ -444,7 +444,7 @@ func TestBackgroundProcess(t *testing.T) {
 	s := onFiles(t)
 	p, _ := s.hold(`(`+holds+`) & while ! test -e held; do sleep 0.01; done; exit 5`, "-v")
 	testkit.Eventually(t, "pawl says what it waits for", func() bool {
-		return strings.Contains(p.err.String(), "has ended, but not its process groups: 1 process") ||
+		return strings.Contains(p.err.String(), "has ended, but not its process group: 1 process") ||
 			strings.Contains(p.err.String(), "2 processes")
 	})
 	s.start("run", "-n", "x", "--", "true").wantCode(1)

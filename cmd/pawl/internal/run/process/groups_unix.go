@@ -53,6 +53,19 @@ func newGroups(c Command) groups {
 
 func (g *groups) advance(to stopState) { g.state = max(g.state, to) }
 
+// onSignal records a signal for the command.
+func (g *groups) onSignal(n syscall.Signal) {
+	switch n {
+	case syscall.SIGKILL:
+		g.advance(killing)
+	case syscall.SIGTERM:
+		g.advance(stopping)
+	case syscall.SIGTSTP, syscall.SIGCONT, syscall.SIGWINCH: // They end no process.
+	default:
+		g.sent[n] = true
+	}
+}
+
 // onExit records how the first process has ended, or one that has outlived it.
 func (g *groups) onExit(r Result) {
 	if g.sent[syscall.Signal(r.Code-128)] {
@@ -93,15 +106,7 @@ func (p *Process) send(n syscall.Signal) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	g := &p.groups
-	switch n {
-	case syscall.SIGKILL:
-		g.advance(killing)
-	case syscall.SIGTERM:
-		g.advance(stopping)
-	case syscall.SIGTSTP, syscall.SIGCONT, syscall.SIGWINCH: // They end no process.
-	default:
-		g.sent[n] = true
-	}
+	g.onSignal(n)
 
 	var err error
 	if !g.ownEnded {

@@ -69,6 +69,7 @@ func supervise(script, killAfter string) int {
 		}
 		c.Hold, c.Scratch = f, path+".scratch"
 	}
+	Catch(make(chan os.Signal, 1), unix.SIGTERM) // It is never forwarded.
 	p, err := Start(c, at)
 	if err != nil {
 		fmt.Println(err)
@@ -350,6 +351,25 @@ func TestGoneWaitsForTheGroup(t *testing.T) {
 	}
 	if s.out.Text() != "gone 0" {
 		t.Errorf("said %q", s.out.Text())
+	}
+}
+
+// pkill -f signals both the supervisor and its command, which can then end before the signal is forwarded.
+func TestSignalCountsBeforeItIsForwarded(t *testing.T) {
+	t.Parallel()
+	const script = `timeout 90 sh -c 'sleep 0.5; echo other $PPID; exec sleep 90' & wait`
+	s := startSupervisor(t, script, "", "PAWL_OWNER="+t.TempDir(), "PAWL_TOKEN=1")
+	other := s.expect(t, "other")
+
+	s.Process.Signal(unix.SIGTERM)
+	time.Sleep(500 * time.Millisecond) // for its handler to run
+	unix.Kill(s.pid, unix.SIGTERM)
+	s.expect(t, "code")
+	s.expect(t, "gone")
+
+	if watchdog.Members(other) != 0 {
+		t.Error("VIOLATION: the other group is left")
+		unix.Kill(-other, unix.SIGKILL)
 	}
 }
 

@@ -32,6 +32,8 @@ type Process struct {
 	tty   *terminal
 	lost  *os.File // our end of the pipe of Command.LostFD; may be nil
 
+	received chan os.Signal // the terminating signals that this process gets while the first process lives
+
 	mu            sync.Mutex
 	watchdog      *watchdogConn
 	killAt        int64
@@ -43,7 +45,7 @@ type Process struct {
 }
 
 // Start runs c. The watchdog kills it at killAt, an instant of Now, unless KillAt changes that; 0 means never. If Start
-// returns nil, the command is running and the caller must call Close.
+// returns nil, the command is running and the caller must forward the signals of Ending, and call Close.
 func Start(c Command, killAt int64) (*Process, error) {
 	p := &Process{c: c, killAt: killAt, groups: newGroups(c), ended: make(chan struct{}), gone: make(chan struct{})}
 	adoptOrphans()
@@ -80,6 +82,10 @@ func (p *Process) run(started chan<- error) {
 	sigchld := make(chan os.Signal, 1)
 	signal.Notify(sigchld, syscall.SIGCHLD)
 	defer signal.Stop(sigchld)
+	p.received = make(chan os.Signal, 16)
+	signal.Notify(p.received, Ending()...)
+	defer signal.Stop(p.received)
+
 	if err := p.start(); err != nil {
 		if p.pid != 0 {
 			wait(p.pid) // the launcher
@@ -283,6 +289,14 @@ func resultOf(ws unix.WaitStatus) Result {
 func (p *Process) onFirstExit(r Result) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
+	// A signal that was sent to both processes, as by pkill -f, can end the command before the caller forwards it.
+	signal.Stop(p.received) // This waits for those that are being delivered.
+	for len(p.received) > 0 {
+		sig := <-p.received
+		p.groups.onSignal(sig.(syscall.Signal))
+	}
+
 	p.result = r
 	p.groups.onExit(r)
 	clear(p.groups.sent)
