@@ -3,7 +3,7 @@ module github.com/pawl-lock/pawl/otel
 go 1.26
 
 require (
-	github.com/pawl-lock/pawl v0.0.0-20270102113756-480557488d91
+	github.com/pawl-lock/pawl v0.0.0-20270102222758-fcd7018e4567
 	go.opentelemetry.io/otel v1.32.0
 	go.opentelemetry.io/otel/metric v1.32.0
 	go.opentelemetry.io/otel/trace v1.32.0

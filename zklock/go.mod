@@ -4,7 +4,7 @@ go 1.26
 
 require (
 	github.com/go-zookeeper/zk v1.0.4
-	github.com/pawl-lock/pawl v0.0.0-20270102113756-480557488d91
+	github.com/pawl-lock/pawl v0.0.0-20270102222758-fcd7018e4567
 )
 
 replace github.com/pawl-lock/pawl => ..
