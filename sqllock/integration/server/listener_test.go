@@ -34,7 +34,7 @@ func startListening(t *testing.T, s product) (*listenerProxy, *sqllock.Driver, *
 	})
 	d := s.through(p.Proxy).open(t)
 	held := mustAcquire(t, d, t.Name(), time.Hour)
-	eventually(t, "the driver listens", func() bool { return d.Waiting() == "notifications" })
+	awaitListening(t, d)
 	return p, d, held
 }
 

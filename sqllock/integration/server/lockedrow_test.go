@@ -30,6 +30,13 @@ func (s product) lockRows(t *testing.T, statement string) {
 	}
 }
 
+// insertUncommitted inserts the row of a name in a transaction that stays open until the test ends.
+func (s product) insertUncommitted(t *testing.T, name string) {
+	t.Helper()
+	s.lockRows(t, fmt.Sprintf("INSERT INTO %s (k, name, rev, kind, lim, last, until, changed, state) "+
+		"VALUES (%s, %[2]s, 1, 0, 0, 0, 0, 0, '{}')", s.table, s.blob(name)))
+}
+
 // A row that another transaction keeps locked delays no other name, and no caller beyond its deadline.
 func testLockedRowDelaysNoOtherName(t *testing.T, s product) {
 	d, other := s.open(t), s.open(t)
@@ -140,8 +147,7 @@ func testRenewBesideBlockedAcquisitions(t *testing.T, s product) {
 					mustRelease(t, setup, mustAcquire(t, setup, name, time.Minute))
 					s.lockRows(t, "UPDATE "+s.table+" SET last = last + 1 WHERE k = "+s.blob(name))
 				} else {
-					s.lockRows(t, fmt.Sprintf("INSERT INTO %s (k, name, rev, kind, lim, last, until, changed, state) "+
-						"VALUES (%s, %[2]s, 1, 0, 0, 0, 0, 0, '{}')", s.table, s.blob(name)))
+					s.insertUncommitted(t, name)
 				}
 			}
 			var wg sync.WaitGroup
