@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"errors"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/go-sql-driver/mysql"
@@ -42,8 +43,26 @@ func groupMember(t *testing.T) {
 	wantStatements(t, interruptedCheck{sqltx.Std(s.DB())}, savepointFirst)
 
 	t.Run("reads what the claim waited for", d.readsAfterTheClaim)
+	t.Run("reads a late commit", func(t *testing.T) { d.readsALateCommit(t, sqltx.Std(s.DB())) })
 	t.Run("claims", d.doClaims)
 	t.Run("outcomes", d.doOutcomes)
+}
+
+// A query cache takes a snapshot for each query that it may store, unless a row of the table is locked. The order for a
+// group can meet one on a server that refuses to say whether it is a member.
+func TestGroupOrderWithAQueryCache(t *testing.T) {
+	t.Parallel()
+	t.Run("MariaDB", func(t *testing.T) {
+		var args []string
+		if !sqltest.UsesMySQL() { // MySQL has no query cache.
+			args = []string{"--query-cache-type=1", "--query-cache-size=16M"}
+		}
+		s := sqltest.StartMariaDB(t, args...)
+		d := prepare(t, &database{DB: s.DB(), Table: fence.Table{Dialect: fence.MySQL}, server: s})
+		wantStatements(t, interruptedCheck{sqltx.Std(s.DB())}, savepointFirst)
+
+		d.readsALateCommit(t, interruptedCheck{sqltx.Std(s.DB())})
+	})
 }
 
 // wantStatements checks two calls of Do with a new pool. The second one must not examine the server again.
@@ -93,6 +112,53 @@ func (d *database) readsAfterTheClaim(t *testing.T) {
 	if read != 9 {
 		t.Errorf("VIOLATION: the function has read %d after the previous holder committed 9", read)
 	}
+}
+
+// readsALateCommit lets a holder that has lost its lock claim and commit just before the claim of Do, which is legal.
+func (d *database) readsALateCommit(t *testing.T, db sqltx.DB[*sql.Tx]) {
+	d.exec(t, "INSERT INTO stock VALUES ('late', 10)")
+	pool := overtakenPool{db, sync.OnceFunc(func() {
+		late := d.begin(t, sql.LevelDefault)
+		d.sell(t, late, "late", hold("late", 1), 9)
+		if err := late.Commit(); err != nil {
+			t.Fatal(err)
+		}
+	})}
+
+	var read int
+	err := fence.DoIn(t.Context(), pool, fence.Table{}, newLocks(t).Mutex("late"), func(ctx context.Context, tx *sql.Tx) (err error) {
+		read, err = d.left(ctx, tx, "late")
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if read != 9 {
+		t.Errorf("VIOLATION: the function has read %d after the previous holder committed 9", read)
+	}
+}
+
+// overtakenPool calls a function before each claim of its transactions.
+type overtakenPool struct {
+	sqltx.DB[*sql.Tx]
+	beforeClaim func()
+}
+
+func (p overtakenPool) Begin(ctx context.Context, level sql.IsolationLevel) (*sql.Tx, sqltx.Tx, error) {
+	user, tx, err := p.DB.Begin(ctx, level)
+	return user, overtakenTx{tx, p.beforeClaim}, err
+}
+
+type overtakenTx struct {
+	sqltx.Tx
+	beforeClaim func()
+}
+
+func (tx overtakenTx) Exec(ctx context.Context, query string, args ...any) (int64, error) {
+	if strings.HasPrefix(query, "INSERT") {
+		tx.beforeClaim()
+	}
+	return tx.Tx.Exec(ctx, query, args...)
 }
 
 // interruptedCheck is a pool whose query for the group fails, as after KILL QUERY.
