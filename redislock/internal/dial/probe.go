@@ -5,6 +5,7 @@ package dial
 // responded to a probe. Probes run in the background, and rueidis uses the result of a slow one in a later round.
 
 import (
+	"bytes"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -42,6 +43,8 @@ type prober struct {
 	skipped  atomic.Bool // a dial has not waited for the end of its probe
 	disabled atomic.Bool // dials do without probes
 
+	protected *atomic.Bool // is set when a Sentinel answers with NOAUTH
+
 	mu     sync.Mutex
 	probes map[string]*probe // the latest of each address
 }
@@ -57,10 +60,10 @@ type probe struct {
 	used  bool
 }
 
-// newSentinelClient returns a client that dials through a prober.
-func newSentinelClient(o rueidis.ClientOption) (rueidis.Client, error) {
+// newSentinelClient returns a client that dials through a prober. It sets protected if a Sentinel requires a password.
+func newSentinelClient(o rueidis.ClientOption, protected *atomic.Bool) (rueidis.Client, error) {
 	p := &prober{dial: o.DialCtxFn, dialer: o.Sentinel.Dialer, secure: o.Sentinel.TLSConfig, marker: &net.Resolver{},
-		life: driverkit.NewLifetime(context.Background()), probes: map[string]*probe{}}
+		life: driverkit.NewLifetime(context.Background()), protected: protected, probes: map[string]*probe{}}
 	o.DialCtxFn = p.connect
 	o.Sentinel.Dialer.Resolver = p.marker
 	p.awaitAny(o.InitAddress)
@@ -162,10 +165,16 @@ func (p *prober) ping(addr string) error {
 	defer conn.Close()
 	stop := context.AfterFunc(p.life, func() { conn.Close() })
 	defer stop()
+
 	conn.SetDeadline(time.Now().Add(p.dialer.Timeout))
 	conn.Write([]byte("*1\r\n$4\r\nPING\r\n")) // The read fails too.
-	if _, err := conn.Read(make([]byte, 256)); errors.Is(err, os.ErrDeadlineExceeded) {
+	reply := make([]byte, 256)
+	if _, err := conn.Read(reply); errors.Is(err, os.ErrDeadlineExceeded) {
 		return err
+	}
+
+	if bytes.HasPrefix(reply, []byte("-NOAUTH")) {
+		p.protected.Store(true)
 	}
 	return nil
 }
