@@ -47,7 +47,8 @@ func blocks(page, language string) (code []string) {
 	return code
 }
 
-// excerpt matches a block that is copied from a file of the repository, where it is compiled and tested.
+// excerpt matches a block that is copied from a file of the repository, where it is compiled and tested. It may be a part
+// of a function's body, without the first tab of each line.
 var excerpt = regexp.MustCompile("(?sm)^<!-- from: (\\S+) -->\n```go\n(.*?)^```$")
 
 func TestExcerptsMatchTheirSource(t *testing.T) {
@@ -56,9 +57,10 @@ func TestExcerptsMatchTheirSource(t *testing.T) {
 	for name, page := range pages(t) {
 		for _, m := range excerpt.FindAllStringSubmatch(page, -1) {
 			n++
+			indented := regexp.MustCompile(`(?m)^.`).ReplaceAllString(m[2], "\t$0")
 			if source, err := os.ReadFile(filepath.Join(root, m[1])); err != nil {
 				t.Errorf("%s: %v", name, err)
-			} else if !strings.Contains(string(source), m[2]) {
+			} else if !strings.Contains(string(source), m[2]) && !strings.Contains(string(source), indented) {
 				t.Errorf("%s shows code that is not in %s:\n%s", name, m[1], m[2])
 			}
 		}
