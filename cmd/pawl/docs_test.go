@@ -235,6 +235,34 @@ func TestPagesRun(t *testing.T) {
 	}
 }
 
+// The example that reads its URL from a file never falls back to the default backend, which excludes no other machine.
+func TestPagesReadTheURLFromAFile(t *testing.T) {
+	t.Parallel()
+	all := blocks(pages(t)["docs/cli.md"], "sh")
+	i := slices.IndexFunc(all, func(block string) bool { return strings.Contains(block, "/etc/pawl/backend") })
+	if i < 0 {
+		t.Fatal("docs/cli.md has no such example")
+	}
+	example := strings.NewReplacer("/etc/pawl/", "", "./backup.sh", "touch ran").Replace(all[i])
+	s := onFiles(t)
+	ran := func() bool {
+		s.startCommand(exec.Command("sh", "-c", example)).code()
+		return s.exists("ran")
+	}
+
+	if ran() {
+		t.Fatal("the command has run without the file")
+	}
+	s.script("backend", "")
+	if ran() {
+		t.Fatal("the command has run with an empty file")
+	}
+	s.script("backend", "file://"+s.path("other")+"\n")
+	if !ran() || !s.exists("other") {
+		t.Error("the command has not run on the backend that the file names")
+	}
+}
+
 // A command on a page names a target of make, a package with its test, or a command of pawl with its flags, that there
 // are.
 func TestPagesName(t *testing.T) {
