@@ -3,6 +3,7 @@ package vanishtest
 import (
 	"context"
 	"database/sql"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -25,6 +26,9 @@ func ForgottenConnections(t *testing.T, s *sqltest.Server, open func(*sql.DB) dr
 	db.SetMaxIdleConns(idle)
 	d := open(db)
 	defer d.Close()
+	direct := open(s.DB())
+	defer direct.Close()
+
 	h := newHold("forgotten")
 	h.TTL = time.Minute
 	if err := acquire(t.Context(), d, h); err != nil {
@@ -41,15 +45,22 @@ func ForgottenConnections(t *testing.T, s *sqltest.Server, open func(*sql.DB) dr
 	for _, c := range conns {
 		c.Close()
 	}
+
 	proxy.Forget()
-	for range mostAttempts {
+	for attempt := range mostAttempts {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		err = d.Renew(ctx, []driver.Hold{h})[0]
 		cancel()
 		if err == nil {
 			return
 		}
+		t.Logf("renewal %d: %v", attempt+1, err)
+
+		// Other tests can stall the server's disk for seconds. The next attempt waits until the server commits again.
+		if err := acquire(t.Context(), direct, newHold(fmt.Sprint("direct", attempt))); err != nil {
+			t.Fatalf("the server is stalled: %v", err)
+		}
 		time.Sleep(200 * time.Millisecond) // As a client backs off.
 	}
-	t.Errorf("%d renewals have failed, the last with: %v", mostAttempts, err)
+	t.Errorf("%d renewals have failed", mostAttempts)
 }
