@@ -91,11 +91,11 @@ func TestHolderIsStarvedOnlyWhileNoWorkerGetsAConnection(t *testing.T) {
 			s.take()
 			s.pending = []*request{&c.request}
 
-			time.Sleep(c.after + 8*roundTrip - 1)
+			time.Sleep(c.after + 8*roundTrip - time.Nanosecond)
 			if s.holderIsStarved(began) {
 				t.Errorf("%s: starved too early", name)
 			}
-			time.Sleep(1)
+			time.Sleep(time.Nanosecond)
 			if !s.holderIsStarved(began) {
 				t.Errorf("%s: not starved in time", name)
 			}
