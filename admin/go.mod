@@ -3,7 +3,7 @@ module github.com/pawl-lock/pawl/admin
 go 1.26.0
 
 require (
-	github.com/pawl-lock/pawl v0.0.0-20270102222758-fcd7018e4567
+	github.com/pawl-lock/pawl v0.0.0-20270103090649-23d6dba22e3f
 	maragu.dev/gomponents v1.2.0
 )
 
