@@ -3,7 +3,7 @@ module github.com/pawl-lock/pawl/admin
 go 1.26.0
 
 require (
-	github.com/pawl-lock/pawl v0.0.0-20270103090649-23d6dba22e3f
+	github.com/pawl-lock/pawl v0.0.0-20270103115234-72db95b36ff4
 	maragu.dev/gomponents v1.2.0
 )
 

@@ -5,7 +5,7 @@ go 1.26.0
 require (
 	github.com/go-co-op/gocron/v2 v2.16.2
 	github.com/google/uuid v1.6.0
-	github.com/pawl-lock/pawl v0.0.0-20270103090649-23d6dba22e3f
+	github.com/pawl-lock/pawl v0.0.0-20270103115234-72db95b36ff4
 	github.com/robfig/cron/v3 v3.0.1
 )
 
