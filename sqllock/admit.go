@@ -10,6 +10,7 @@ import (
 
 	"github.com/pawl-lock/pawl/sqllock/internal/dbconn"
 	"github.com/pawl-lock/pawl/sqllock/internal/fault"
+	"github.com/pawl-lock/pawl/sqllock/internal/listeners"
 	"github.com/pawl-lock/pawl/sqllock/internal/sessions"
 )
 
@@ -101,7 +102,7 @@ func slotFor(requests []*request) (class sessions.Class, key string) {
 	return class, key
 }
 
-// connectAs is [Driver.connect] with a slot, for which it waits first.
+// connectAs is [Driver.connectOrReclaim] with a slot, for which it waits first.
 func (d *Driver) connectAs(ctx context.Context, class sessions.Class, key string) (*conn, error) {
 	slot, err := d.sessions.Await(ctx, class, key, func() error {
 		c, err := d.connect(ctx)
@@ -114,7 +115,8 @@ func (d *Driver) connectAs(ctx context.Context, class sessions.Class, key string
 	if err != nil {
 		return nil, err
 	}
-	c, err := d.connect(ctx)
+
+	c, err := d.connectOrReclaim(ctx, func() time.Duration { return listeners.MaxDelay(ctx) })
 	if err != nil {
 		d.sessions.Return(slot)
 		return nil, err

@@ -15,18 +15,21 @@ import (
 const longHold = 50 * time.Millisecond
 
 // holdMonitor keeps the listener running while the driver has long holds, so that a holder learns at once that its hold
-// is lost or wanted. It also signals holds that have expired. It runs only if the server can notify.
+// is lost or wanted. While the listener has yielded, it polls their rows instead. It also signals holds that have expired.
+// It runs only if the server can notify.
 type holdMonitor struct {
 	driver *Driver
 	worker worker
 	stale  atomic.Bool // notifications may have been missed
 
-	listening listenerUse // used only by the worker
+	// Used only by the worker.
+	listening listenerUse
+	pollAt    time.Time // when to read the holds again, if the listener has yielded
 }
 
 func (m *holdMonitor) exit() { m.driver.listener.release(&m.listening) }
 
-// recheck reads the rows of all holds, for what happened before the listener was ready.
+// recheck reads the rows of all holds, for what happened while the listener was not live.
 func (m *holdMonitor) recheck() {
 	m.stale.Store(true)
 	m.worker.runWithin(0)
@@ -34,8 +37,10 @@ func (m *holdMonitor) recheck() {
 
 func (m *holdMonitor) round() time.Duration {
 	stale := m.stale.Swap(false)
-	if stale {
+	polls := m.driver.listener.yields.Load() > 0
+	if stale || polls && time.Until(m.pollAt) <= 0 {
 		m.readHolds()
+		m.pollAt = time.Now().Add(idlePollInterval)
 	}
 
 	var expired []string
@@ -60,6 +65,9 @@ func (m *holdMonitor) round() time.Duration {
 	}
 	if long {
 		m.driver.listener.retain(&m.listening)
+	}
+	if long && polls {
+		next = min(next, time.Until(m.pollAt))
 	}
 	return max(next, minExpiryDelay)
 }

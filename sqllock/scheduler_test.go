@@ -8,8 +8,6 @@ import (
 	"fmt"
 	"slices"
 	"testing"
-	"testing/synctest"
-	"time"
 )
 
 // unconnected returns a pool for a test that sends no statement.
@@ -67,41 +65,5 @@ func TestOnlyRequestsWithOneKeyMergeWhileThereAreConnections(t *testing.T) {
 		if got != want {
 			t.Errorf("the batch has the requests %q, want %q", got, want)
 		}
-	}
-}
-
-func TestHolderIsStarvedOnlyWhileNoWorkerGetsAConnection(t *testing.T) {
-	for name, c := range map[string]struct {
-		request request
-		after   time.Duration
-	}{
-		"renewal":          {request{ofHolder: true, isRenewal: true, ttl: time.Minute}, time.Second},
-		"with a short TTL": {request{ofHolder: true, isRenewal: true, ttl: 3 * time.Second}, 300 * time.Millisecond},
-		"release":          {request{ofHolder: true, isRelease: true}, time.Second},
-	} {
-		synctest.Test(t, func(t *testing.T) {
-			const roundTrip = 10 * time.Millisecond
-			d := New(unconnected(t), PostgreSQL, nil)
-			defer d.Close()
-			d.clock.observeRoundTrip(roundTrip)
-			s, began := &d.scheduler, time.Now()
-
-			time.Sleep(3 * time.Second)
-			s.starting = 1
-			s.take()
-			s.pending = []*request{&c.request}
-
-			time.Sleep(c.after + 8*roundTrip - time.Nanosecond)
-			if s.holderIsStarved(began) {
-				t.Errorf("%s: starved too early", name)
-			}
-			time.Sleep(time.Nanosecond)
-			if !s.holderIsStarved(began) {
-				t.Errorf("%s: not starved in time", name)
-			}
-			if s.holderIsStarved(time.Now()) {
-				t.Errorf("%s: the time before the listener began has counted", name)
-			}
-		})
 	}
 }

@@ -79,9 +79,14 @@ func TestListener(t *testing.T) {
 func mustBeNotified(t *testing.T, s product, held *contender) {
 	t.Helper()
 	mustRelease(t, s.open(t), held)
+	mustBeSignaled(t, held, "a force-release")
+}
+
+func mustBeSignaled(t *testing.T, c *contender, event string) {
+	t.Helper()
 	select {
-	case <-held.signals:
+	case <-c.signals:
 	case <-time.After(soon):
-		t.Error("the holder was not notified of a force-release")
+		t.Errorf("no signal has followed %s", event)
 	}
 }

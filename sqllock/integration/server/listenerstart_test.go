@@ -116,14 +116,7 @@ func testListenerYieldsTheSpareConnection(t *testing.T, s product, open openShar
 	const size = 3
 	pool := open(t, s, size)
 	d := pool.driver
-	var releases []func()
-	for range size - 1 {
-		release, err := pool.take(t.Context())
-		check(t, err)
-		release = sync.OnceFunc(release)
-		defer release()
-		releases = append(releases, release)
-	}
+	release := pool.occupy(t, size-1)
 	awaitListener := func() {
 		polls := 0 // A request of the driver keeps the connection only briefly.
 		eventually(t, "the listener has the spare connection", func() bool {
@@ -145,9 +138,7 @@ func testListenerYieldsTheSpareConnection(t *testing.T, s product, open openShar
 		t.Errorf("Release: %v", err)
 	}
 
-	for _, release := range releases {
-		release()
-	}
+	release()
 	awaitListening(t, d)
 	mustBeNotified(t, s, held)
 }

@@ -50,6 +50,7 @@ func TestServer(t *testing.T) {
 		t.Run("lost_response", func(t *testing.T) { testLostResponseToRelease(t, db) })
 		if db.Name == "PostgreSQL" {
 			t.Run("pooler", func(t *testing.T) { testLocksWorkThroughAPooler(t, db, opts) })
+			t.Run("listener", func(t *testing.T) { testListenerOfThePoolYields(t, db, opts) })
 		}
 		if db.Name == "MariaDB" {
 			t.Run("sql_modes", func(t *testing.T) { testSQLModes(t, db, opts) })
