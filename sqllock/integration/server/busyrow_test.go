@@ -136,7 +136,11 @@ func testBusyRowsThatStayLockedCostNoOtherLease(t *testing.T, s product) {
 			t.Parallel()
 			s := s
 			s.table += fmt.Sprint(conns)
-			db, admin := s.pool(t, ""), s.DB()
+			var settings string
+			if s.dialect == sqllock.PostgreSQL { // The other subtest has sessions that wait on the same server.
+				settings = "application_name=" + s.table
+			}
+			db, admin := s.pool(t, settings), s.DB()
 			db.SetMaxOpenConns(conns)
 			d := s.on(t, db, nil)
 			locks := pawl.New(d).With(pawl.Options{TTL: ttl, Logger: slog.New(slog.DiscardHandler)})
@@ -166,7 +170,7 @@ func testBusyRowsThatStayLockedCostNoOtherLease(t *testing.T, s product) {
 			}
 			waiting := "SELECT COUNT(*) FROM information_schema.processlist WHERE info LIKE '/* pawl%`" + s.table + "`%'"
 			if s.dialect == sqllock.PostgreSQL {
-				waiting = "SELECT COUNT(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock'"
+				waiting = "SELECT COUNT(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND application_name = '" + s.table + "'"
 			}
 			if n := s.count(t, waiting); n > conns {
 				t.Errorf("%d sessions wait for the rows", n)

@@ -211,3 +211,41 @@ func testPoolOfOpenIsNeverBlamed(t *testing.T, s product) {
 func testLeaseSurvivesForgottenConnections(t *testing.T, s product) {
 	vanishtest.ForgottenConnections(t, s.Server, func(db *sql.DB) driver.Driver { return s.on(t, db, nil) })
 }
+
+// countConnections returns a proxy, and the number of connections that were opened through it.
+func countConnections(t *testing.T, s product) (*testkit.Proxy, *atomic.Int32) {
+	proxy, opened := testkit.StartProxy(t, s.Addr), new(atomic.Int32)
+	proxy.Watch(nil, func(l *testkit.Link, w testkit.Direction, _ []byte) testkit.Action {
+		if w == testkit.Up && l.Note == nil {
+			l.Note = "counted"
+			opened.Add(1)
+		}
+		return testkit.Pass
+	})
+	return proxy, opened
+}
+
+// A distant server pauses for 3 s, which looks like a dead connection. Renewals that are too short to tell must wait behind
+// the first statement, since each interruption would cost the server a session.
+func testShortRenewalsKeepASlowConnection(t *testing.T, s product) {
+	s.open(t).Close()
+	proxy, opened := countConnections(t, s)
+	proxy.Delay(40 * time.Millisecond)
+	db := s.through(proxy).pool(t, "")
+	db.SetMaxOpenConns(1) // That leaves no room for a listener, or for the search for stalled sessions.
+	d := s.on(t, db, nil)
+	held := mustAcquire(t, d, "held", time.Minute)
+	check(t, renew(t, d, held))
+	before := opened.Load()
+
+	proxy.Block(testkit.Down, true)
+	for range 5 {
+		d.Renew(within(t, 600*time.Millisecond), []driver.Hold{held.Hold})
+	}
+	proxy.Block(testkit.Down, false)
+
+	check(t, renew(t, d, held))
+	if n := opened.Load() - before; n > 0 {
+		t.Errorf("the driver has opened %d more connections", n)
+	}
+}

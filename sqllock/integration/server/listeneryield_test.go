@@ -5,13 +5,11 @@ import (
 	"fmt"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 // These tests are about a listener that is live when the application takes all other connections of the pool.
@@ -139,15 +137,7 @@ func testPollingReplacesTheListener(t *testing.T, s product, open openSharedPool
 }
 
 func testYieldingOpensNoConnection(t *testing.T, s product, open openSharedPool) {
-	var opened atomic.Int32
-	proxy := testkit.StartProxy(t, s.Addr)
-	proxy.Watch(nil, func(l *testkit.Link, w testkit.Direction, _ []byte) testkit.Action {
-		if w == testkit.Up && l.Note == nil {
-			l.Note = "counted"
-			opened.Add(1)
-		}
-		return testkit.Pass
-	})
+	proxy, opened := countConnections(t, s)
 	pool := open(t, s.through(proxy), 4)
 	pool.occupy(t, 4)()
 	before := opened.Load()
