@@ -135,8 +135,8 @@ var semaphoreRules = []Rule{
 	},
 	{
 		Name: "more than the limit is a mismatch",
-		Sentence: "A request for more permits than the backend's limit is a *MismatchError that shows the limit, " +
-			"and changes nothing.",
+		Sentence: "A request for more permits than the backend's limit is a *MismatchError that shows the limit " +
+			"and the requested permits, and changes nothing.",
 		with: sema,
 		check: func(c *run) {
 			d1, d2 := c.pair()
@@ -251,6 +251,9 @@ func (a *contender) mustNeverFit(limit int) {
 	}
 	if m.HaveLimit != limit {
 		a.c.failf("the MismatchError says that the limit is %d, want %d", m.HaveLimit, limit)
+	}
+	if m.WantPermits != a.r.Permits {
+		a.c.failf("the MismatchError %q has WantPermits %d, want %d", m, m.WantPermits, a.r.Permits)
 	}
 }
 

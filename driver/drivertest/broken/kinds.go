@@ -219,6 +219,18 @@ var semaphoreMutants = []Mutant{
 		},
 	},
 	{
+		Rule: "semaphore/more than the limit is a mismatch", Fault: "does not say how many permits were requested",
+		hooks: func() hooks {
+			return hooks{try: func(p *place, ctx context.Context, span int) (driver.Grant, error) {
+				g, err := p.Place.Try(ctx, span)
+				if mismatch, ok := errors.AsType[*driver.MismatchError](err); ok {
+					mismatch.WantPermits = 0
+				}
+				return g, err
+			}}
+		},
+	},
+	{
 		Rule: "semaphore/a larger limit lets waiters in", Fault: "writes the new limit down and wakes nobody",
 		hooks: func() hooks {
 			var resized atomic.Bool
