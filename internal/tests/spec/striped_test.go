@@ -171,6 +171,26 @@ func TestStripedSegmentsAndTheirVisits(t *testing.T) {
 	})
 }
 
+func TestStripedNamesEachMistake(t *testing.T) {
+	bubble(t, func(t *testing.T, _ *memlock.Driver, locks *pawl.Client) {
+		for _, c := range []struct {
+			name              string
+			segments, segment int
+			text              string
+		}{
+			{"", 4, 0, "the name is empty"},
+			{"s", 0, 0, `"s": 0 segments are too few: use 1 to 1000`},
+			{"s", 1001, 0, `"s": 1001 segments are too many: use 1 to 1000`},
+			{"s", 4, -1, `"s": there is no segment -1: use 0 to 3`},
+			{"s", 4, 4, `"s": there is no segment 4: use 0 to 3`},
+		} {
+			err := locks.Striped(c.name, c.segments).Segment(c.segment).TryDo(t.Context(), nothing)
+			wantIs(t, err, pawl.ErrInvalid)
+			wantText(t, err, c.text)
+		}
+	})
+}
+
 // The segment of a key must be the same in every process and every version: these are those of FNV-1a.
 func TestStripedOf(t *testing.T) {
 	locks := pawl.New(memlock.New())
