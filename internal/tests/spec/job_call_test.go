@@ -3,6 +3,7 @@ package spec
 import (
 	"context"
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
@@ -109,5 +110,22 @@ func TestRunTickWithBadInputAndAnOutage(t *testing.T) {
 		wantIs(t, job.RunTick(ctx, f.epoch, time.Second, nothing), pawl.ErrUnavailable)
 		time.AfterFunc(10*time.Second, func() { f.backend.Break(nil) })
 		wantIs(t, job.RunTick(ctx, f.epoch, time.Minute, nothing), nil)
+	})
+}
+
+// The record of a tick does not say which node has written it.
+func TestTryDoesNotBlameAnotherNodeForItsOwnRun(t *testing.T) {
+	inWorld(t, func(t *world) {
+		locks, _ := t.process()
+		job := locks.Schedule("job", time.Hour)
+		tick := time.Now()
+		turn, err := job.Try(t.Context(), tick)
+		wantIs(t, err, nil)
+		wantIs(t, turn.End(true), nil)
+
+		_, err = job.Try(t.Context(), tick)
+		wantIs(t, err, pawl.ErrHeld)
+		wantText(t, err, "2000-01-01T00:00:00Z", "by this node or another", "nothing to do")
+		want(t, "it blames another caller", strings.Contains(errText(err), "by another"), false)
 	})
 }
