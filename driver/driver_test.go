@@ -53,9 +53,8 @@ func TestErrorsMatch(t *testing.T) {
 		}
 	}
 	for want, e := range map[string]*MismatchError{
-		"name is in use as a semaphore of 5 permits, so a request for 6 can never be granted": {Have: Permits, Want: Permits,
-			HaveLimit:   5,
-			WantPermits: 6},
+		"name is in use as a semaphore of 5 permits, so a request for 6 can never be granted: " +
+			"lower the weight, or raise the limit for all its users": {Have: Permits, Want: Permits, HaveLimit: 5, WantPermits: 6},
 		"name is in use as a mutex, not a read-write lock": {Have: Fair, Want: Write},
 	} {
 		if got := e.Error(); got != want {

@@ -147,7 +147,7 @@ func TestLimitOfTheBackendAppliesToAll(t *testing.T) {
 		wantIs(t, err, pawl.ErrHeld)
 		_, err = b.Semaphore("x", 9).Weight(6).TryLock(t.Context())
 		wantIs(t, err, pawl.ErrMismatch)
-		wantText(t, err, "a semaphore of 5 permits, so a request for 6 can never be granted")
+		wantText(t, err, "a semaphore of 5 permits, so a request for 6 can never be granted", "lower the weight")
 		_, err = b.Semaphore("x", 9).Weight(6).Lock(t.Context())
 		wantIs(t, err, pawl.ErrMismatch)
 		_, err = b.Mutex("x").Lock(t.Context())
@@ -284,4 +284,14 @@ func TestWaitForOwnPermits(t *testing.T) {
 			want(t, "warnings", logged.Load(), warnings)
 		})
 	}
+}
+
+func TestResizeSaysThatTheSemaphoreIsUnused(t *testing.T) {
+	bubble(t, func(t *testing.T, _ *memlock.Driver, locks *pawl.Client) {
+		err := locks.Semaphore("exports", 5).Resize(t.Context())
+		wantIs(t, err, pawl.ErrNotHeld)
+		wantText(t, err, `"exports"`, "is not in use", "pass the new limit to its next user")
+		want(t, "it matches ErrUnavailable", errors.Is(err, pawl.ErrUnavailable), false)
+		want(t, "it matches ErrUnknown", errors.Is(err, pawl.ErrUnknown), false)
+	})
 }

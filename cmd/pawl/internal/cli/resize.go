@@ -41,7 +41,8 @@ Exit code 0: done; 1: it is not in use, so its next user sets the number.`,
 			defer stop()
 			switch err := locks.Semaphore(args[0], n).Resize(ctx); {
 			case errors.Is(err, pawl.ErrNotHeld):
-				return &failure{code: exitConflict, text: fmt.Sprintf("%q is not in use in %s", args[0], t)}
+				return &failure{code: exitConflict,
+					text: fmt.Sprintf("%q is not in use in %s: pass the new number to its next user", args[0], t)}
 			case err != nil:
 				return t.failure(err)
 			}
