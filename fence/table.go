@@ -73,7 +73,8 @@ const maxResource = 1024
 // On PostgreSQL, send SET LOCAL idle_in_transaction_session_timeout, which may precede the claim. For MySQL and MariaDB,
 // see the settings at Table.Idle.
 //
-// A holder that runs several transactions must claim in each.
+// A holder that runs several transactions must claim in each. A transaction under several locks claims each resource
+// with its own lease, before any other read.
 func (t Table) Claim(ctx context.Context, tx *sql.Tx, resource string, l Lease) error {
 	return t.claimStd(ctx, tx, resource, l, asWriter)
 }
