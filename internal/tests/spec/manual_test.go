@@ -11,9 +11,11 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/memlock"
 )
 
-// This file has the code of docs/locks.md, and checks what its comments claim. Each snippet is the body of a function.
+// This file has the code of docs/locks.md and the plain Schedule of docs/elections-and-jobs.md, and checks what their
+// comments claim. Each snippet is the body of a function.
 
 type workFunc = func(context.Context) error
 
@@ -97,6 +99,15 @@ func manualReentry(ctx context.Context, locks *pawl.Client, work workFunc) error
 	return m.Do(ctx, func(ctx context.Context) error {
 		return m.Do(ctx, work) // does not wait
 	})
+}
+
+func manualSchedule(ctx context.Context, locks *pawl.Client, report workFunc) error {
+	hourly := locks.With(pawl.Options{MaxHold: 30 * time.Minute}).Schedule("report", time.Hour)
+	err := hourly.Run(ctx, report) // blocks, and runs report once in each hour, on one node
+	if ctx.Err() != nil {
+		return nil // a normal shutdown
+	}
+	return err
 }
 
 // The values of startMinutes for a call whose work has not run.
@@ -249,5 +260,44 @@ func TestManualSellsTheWholeStock(t *testing.T) {
 		}
 		wantSafe(t, "sold", results[nil], 10)
 		want(t, "sold out", results[errSoldOut], 5)
+	})
+}
+
+// Three nodes run from 00:20 to 03:20. The run of 01:00 hangs until MaxHold cancels it.
+func TestManualScheduleRunsOnceInEachHour(t *testing.T) {
+	inWorld(t, func(t *world) {
+		time.Sleep(20 * time.Minute)
+		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Hour)
+		defer cancel()
+
+		var mu sync.Mutex
+		var starts []string
+		report := func(ctx context.Context) error {
+			start := time.Now().UTC().Format("15:04")
+			mu.Lock()
+			starts = append(starts, start)
+			mu.Unlock()
+
+			if start == "01:00" {
+				return hangs(ctx)
+			}
+			return nil
+		}
+
+		var nodes sync.WaitGroup
+		for range 3 {
+			locks, _ := t.process()
+			nodes.Go(func() { want(t, "the error at a shutdown", manualSchedule(ctx, locks, report), nil) })
+		}
+		nodes.Wait()
+
+		wantSafe(t, "the runs", fmt.Sprint(starts), "[00:20 01:00 02:00 03:00]")
+	})
+}
+
+func TestManualScheduleReturnsAFailure(t *testing.T) {
+	bubble(t, func(t *testing.T, backend *memlock.Driver, locks *pawl.Client) {
+		backend.Break(pawl.ErrDenied)
+		wantIs(t, manualSchedule(t.Context(), locks, nothing), pawl.ErrDenied)
 	})
 }
