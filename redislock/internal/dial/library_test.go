@@ -213,3 +213,13 @@ func TestRueidisInACluster(t *testing.T) {
 		}
 	})
 }
+
+// The workaround is valueOf.
+func TestRueidisKeepsTheFormatOfAVerbatimString(t *testing.T) {
+	t.Parallel()
+	c := newRueidis(t, redistest.Start(t).Addr, rueidis.ClientOption{})
+	value, err := c.Do(t.Context(), c.B().Info().Build()).ToAny()
+	if text, _ := value.(string); !strings.HasPrefix(text, "txt:") {
+		t.Errorf("INFO begins with %.20q: %v", text, err)
+	}
+}

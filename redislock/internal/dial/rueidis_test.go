@@ -2,6 +2,7 @@ package dial
 
 import (
 	"context"
+	"strings"
 	"testing"
 	"time"
 
@@ -84,5 +85,15 @@ func TestCommandsThatHaveEndedLeaveTheBudget(t *testing.T) {
 		if !c.router.wouldPool(wire.ForCommand) {
 			t.Errorf("%s: the next command would take the silent shared connection", name)
 		}
+	}
+}
+
+func TestOnlyVerbatimStringsLoseTheirPrefix(t *testing.T) {
+	c := Over(newRueidis(t, redistest.Start(t).Addr, rueidis.ClientOption{}))
+	if r := c.Do(t.Context(), wire.Command{Name: "INFO"}); !strings.HasPrefix(r.String(), "# Server") {
+		t.Errorf("INFO begins with %.20q: %v", r.String(), r.Err)
+	}
+	if r := c.Do(t.Context(), wire.Command{Name: "ECHO", Args: []string{"txt:note"}}); r.String() != "txt:note" {
+		t.Errorf("ECHO txt:note returns %q: %v", r.String(), r.Err)
 	}
 }
