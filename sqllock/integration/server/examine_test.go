@@ -117,3 +117,21 @@ func TestExamineGroupReplication(t *testing.T) {
 	s.exec(t, "SET GLOBAL group_replication_single_primary_mode = OFF")
 	s.examineAs(t, "pawl").want(t, "cluster", driver.Warning, "several primaries")
 }
+
+// PostgreSQL has synchronous_commit for each user, but fsync only for the whole server.
+func TestExamineRemediesMakePostgresDurable(t *testing.T) {
+	t.Parallel()
+	wantRemedy := func(s product, remedy string) {
+		t.Helper()
+		if f := s.examineAs(t, "pawl")["persistence"]; f.Level != driver.Warning || f.Remedy != remedy {
+			t.Errorf("got %+v, want a warning with the remedy %q", f, remedy)
+		}
+	}
+	wantRemedy(postgres(t, "-c", "fsync=off"), "set fsync to on in the server's configuration")
+
+	s := postgres(t, "-c", "fsync=on", "-c", "synchronous_commit=off")
+	wantRemedy(s, "set synchronous_commit to on, if only for pawl's user")
+
+	s.exec(t, "ALTER ROLE pawl SET synchronous_commit = on")
+	s.examineAs(t, "pawl").want(t, "persistence", driver.Fine, "on disk")
+}
