@@ -19,6 +19,9 @@ import (
 // the members that fail it.
 const Writes = "writes"
 
+// Replication names the check for a SQL server that accepts writes although it is a replica. It applies to every layout.
+const Replication = "replication"
+
 // List is findings, in order.
 type List []driver.Finding
 
