@@ -413,3 +413,25 @@ func TestDoctorPassesTheUnlistedStandbyOfNeon(t *testing.T) {
 	t.Parallel()
 	postgresAwaiting("walproposer").changed(t).expect(0, "", "doctor")
 }
+
+func TestDoctorWarnsOfAWritableReplicaInEveryLayout(t *testing.T) {
+	t.Parallel()
+	source, err := testkit.FreeAddr() // A replica whose source is down is still a replica.
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, port, _ := strings.Cut(source, ":")
+	replica := durableMariaDB(t)
+	execAll(t, replica, `CREATE TABLE shedlock (name varchar(64) PRIMARY KEY, lock_until timestamp(3) NOT NULL,
+		locked_at timestamp(3) NOT NULL, locked_by varchar(255) NOT NULL)`)
+
+	for _, layout := range []string{"", "?layout=shedlock"} {
+		s := onURL(t, replica.URL+layout)
+		execAll(t, replica, "CHANGE MASTER TO MASTER_HOST = '127.0.0.1', MASTER_USER = 'app', MASTER_PORT = "+port, "START REPLICA")
+		wantLock(s)
+		wantLine(t, s.expect(1, "", "doctor", "--strict"), "warning +replication: .*"+source)
+
+		execAll(t, replica, "STOP REPLICA", "RESET REPLICA ALL")
+		s.expect(0, "", "doctor", "--strict")
+	}
+}

@@ -79,8 +79,8 @@ func withoutParams(raw string, names []string) string {
 	return location
 }
 
-// ExamineLayout returns the reasons why the database server at raw refuses all writes. The driver of a table layout
-// has no checks, so this runs those of sqllock, and keeps the failures that do not depend on its tables.
+// ExamineLayout returns the reasons why the database server at raw refuses all writes, and whether it is a writable
+// replica. The driver of a table layout has no checks, so this runs those of sqllock, and keeps only these findings.
 func ExamineLayout(ctx context.Context, raw string, ttl time.Duration) []driver.Finding {
 	u, err := Parse(raw)
 	if err != nil || (u.Kind != "postgres" && u.Kind != "mysql") {
@@ -99,7 +99,8 @@ func ExamineLayout(ctx context.Context, raw string, ttl time.Duration) []driver.
 		return nil
 	}
 	return slices.DeleteFunc(found, func(f driver.Finding) bool {
-		return f.Level != driver.Failure || (f.Check != "role" && f.Check != checkup.Writes)
+		refusesWrites := f.Level == driver.Failure && (f.Check == "role" || f.Check == checkup.Writes)
+		return !refusesWrites && f.Check != checkup.Replication
 	})
 }
 
