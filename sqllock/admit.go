@@ -116,7 +116,7 @@ func (d *Driver) connectAs(ctx context.Context, class sessions.Class, key string
 		return nil, err
 	}
 
-	c, err := d.connectOrReclaim(ctx, func() time.Duration { return listeners.MaxDelay(ctx) })
+	c, err := d.connectOrReclaim(ctx, func(stalled stall) bool { return stalled.ofPool >= listeners.MaxDelay(ctx) })
 	if err != nil {
 		d.sessions.Return(slot)
 		return nil, err

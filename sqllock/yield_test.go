@@ -61,12 +61,10 @@ func TestListenersYieldInTimeOnAFullPool(t *testing.T) {
 	}
 }
 
-func TestCallIsStarvedOnlyWhileTheDriverGetsNoConnection(t *testing.T) {
+// The pool has room, so its callers wait for the server.
+func TestHolderIsStarvedOnlyWhileTheDriverGetsNoConnection(t *testing.T) {
 	const roundTrip = 10 * time.Millisecond
-	for maxDelay, want := range map[time.Duration]time.Duration{
-		time.Second:            time.Second + 8*roundTrip,
-		300 * time.Millisecond: 500*time.Millisecond + 8*roundTrip,
-	} {
+	for ttl, after := range map[time.Duration]time.Duration{time.Minute: time.Second, 3 * time.Second: 300 * time.Millisecond} {
 		synctest.Test(t, func(t *testing.T) {
 			d, _ := onPoolOfThree(t, 0)
 			d.clock.observeRoundTrip(roundTrip)
@@ -76,20 +74,50 @@ func TestCallIsStarvedOnlyWhileTheDriverGetsNoConnection(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer c.close()
+			meter := stallMeter{driver: d}
+			renewal := request{ctx: t.Context(), timeout: ttl, ofHolder: true}
+			acquisition := request{ctx: t.Context(), timeout: ttl}
 
-			time.Sleep(want - time.Nanosecond)
-			if d.isStarved(time.Hour, maxDelay) {
-				t.Errorf("%v: starved too early", maxDelay)
+			time.Sleep(after + 8*roundTrip - time.Nanosecond)
+			if renewal.isStarved(meter.measure(time.Hour)) {
+				t.Errorf("%v: starved too early", ttl)
 			}
 			time.Sleep(time.Nanosecond)
-			if !d.isStarved(time.Hour, maxDelay) {
-				t.Errorf("%v: not starved in time", maxDelay)
+			if !renewal.isStarved(meter.measure(time.Hour)) {
+				t.Errorf("%v: not starved in time", ttl)
 			}
-			if d.isStarved(0, maxDelay) {
-				t.Errorf("%v: the time before the call has counted", maxDelay)
+			if acquisition.isStarved(meter.measure(time.Hour)) {
+				t.Errorf("%v: an acquisition is starved too", ttl)
+			}
+			if renewal.isStarved(meter.measure(0)) {
+				t.Errorf("%v: the time before the call has counted", ttl)
 			}
 		})
 	}
+}
+
+func TestBusyPoolHasNoStall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const transaction = 100 * time.Millisecond
+		d, kept := onPoolOfThree(t, 3)
+		meter, began := stallMeter{driver: d}, time.Now()
+
+		last := kept[0]
+		for range 20 {
+			ending := last
+			time.AfterFunc(transaction, func() { ending.Close() })
+			next, err := d.db.Conn(t.Context())
+			if err != nil {
+				t.Fatal(err)
+			}
+			last = next
+
+			waited := time.Since(began)
+			if stalled := meter.measure(waited); stalled.ofPool > transaction || stalled.ofDriver != waited {
+				t.Fatalf("after %v, the stall is %v for the pool and %v for the driver", waited, stalled.ofPool, stalled.ofDriver)
+			}
+		}
+	})
 }
 
 func TestListenerBacksOffUntilThereIsRoom(t *testing.T) {

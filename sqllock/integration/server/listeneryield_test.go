@@ -161,7 +161,7 @@ func testListenerYieldsToAnotherDriver(t *testing.T, s product) {
 	db.SetMaxOpenConns(3)
 	listening, other := s.on(t, db, nil), s.on(t, db, nil)
 	mustAcquire(t, listening, "first", time.Hour)
-	awaitListening(t, listening)
+	awaitIdleListener(t, sharedPool{driver: listening, inUse: func() int { return db.Stats().InUse }})
 	held := mustAcquire(t, other, "second", time.Hour)
 
 	fill(t, db, 2, func() {

@@ -59,7 +59,7 @@ func listenersOf(pool any) []*listener {
 }
 
 // MaxDelay returns for how long listeners may keep a connection from a call. That is no more than the time that the call
-// has left, so they yield after 250 ms to one that began with 500 ms.
+// has left now, so it shrinks during the wait. For a call that began with 500 ms, the wait reaches it after 250 ms.
 func MaxDelay(ctx context.Context) time.Duration {
 	deadline, ok := ctx.Deadline()
 	if !ok {

@@ -35,6 +35,7 @@ func testListenerOfThePoolYields(t *testing.T, db rowtest.Database, layout table
 		check(ctx.Err())
 		time.Sleep(20 * time.Millisecond)
 	}
+	time.Sleep(time.Second) // The driver reads its holds once it listens, which would make it yield too.
 
 	locks := pawl.New(onPool(t, db, pool, layout))
 	defer locks.Close()
