@@ -7,21 +7,52 @@ import (
 )
 
 // This file decides in which order a pass of Multi.Lock acquires the locks, and for which of them it may wait.
-
-// postponeSemaphores moves the semaphores that precede another kind of lock to the end of each pass. Their permits would
-// be idle during the wait for that lock, although callers that do not need it could use them.
 //
-// A postponed semaphore is out of the lock order, so it is only tried. If that fails, the call postpones none any more.
-func (s *lockSet) postponeSemaphores() {
-	isOtherKind := func(t *target) bool { return t.kind != driver.Permits }
+// A semaphore is early if it precedes another kind of lock in the lock order. Its permits would be idle during a wait for
+// that lock, although callers that do not need it could use them.
+
+// passStrategy says how a pass treats the early semaphores. A call moves on to the next strategy when it is refused a
+// lock that its current one only tries:
+//
+//	tryOthers --another lock is busy--> tryPermitsLast --no permit is free--> waitInOrder
+//
+// It does not begin with tryPermitsLast, because a permit that is only tried gets no hand-off. Without early
+// semaphores, all strategies are the same.
+type passStrategy uint8
+
+const (
+	tryOthers      passStrategy = iota // wait for them, and only try the other kinds of lock that follow
+	tryPermitsLast                     // wait for the other locks, and then try them
+	waitInOrder                        // wait for every lock
+)
+
+func (s *lockSet) findEarlySemaphores() {
 	for i, t := range s.locks {
-		if !isOtherKind(t) && slices.ContainsFunc(s.locks[i:], isOtherKind) {
-			s.postponed = append(s.postponed, i)
+		if t.kind == driver.Permits && slices.ContainsFunc(s.locks[i:], isNoSemaphore) {
+			s.early = append(s.early, i)
 		}
 	}
 }
 
-func (s *lockSet) isPostponed(i int) bool { return slices.Contains(s.postponed, i) }
+func isNoSemaphore(t *target) bool { return t.kind != driver.Permits }
+
+// isPostponed reports whether the strategy moves lock i to the end of a pass.
+func (s *lockSet) isPostponed(i int) bool {
+	return s.strategy == tryPermitsLast && slices.Contains(s.early, i)
+}
+
+// strategyOnlyTries reports whether the strategy forbids a wait for lock i while others are held.
+func (s *lockSet) strategyOnlyTries(i int) bool {
+	if s.strategy == tryOthers && len(s.early) > 0 {
+		return i > s.early[0] && isNoSemaphore(s.locks[i])
+	}
+	return s.isPostponed(i)
+}
+
+// isOnlyTried reports whether a pass that begins with the lock first must not wait for the lock i.
+func (s *lockSet) isOnlyTried(i, first int) bool {
+	return i < first || i > first && s.strategyOnlyTries(i)
+}
 
 // firstInOrder returns the index of the first lock that is not postponed.
 func (s *lockSet) firstInOrder() (i int) {
@@ -29,11 +60,6 @@ func (s *lockSet) firstInOrder() (i int) {
 		i++
 	}
 	return i
-}
-
-// isOnlyTried reports whether a pass that begins with the lock first must not wait for the lock i.
-func (s *lockSet) isOnlyTried(i, first int) bool {
-	return i != first && (i < first || s.isPostponed(i))
 }
 
 // passOrder yields the locks with their indexes: in the lock order, but the postponed ones last.

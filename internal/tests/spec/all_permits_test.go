@@ -4,10 +4,12 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 // These tests give All a semaphore beside other locks. The name "jobs" sorts before "table:…", and "workers" after it.
@@ -82,6 +84,43 @@ func TestAllGetsABusySemaphoreAndABusyMutex(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		want(t, "All", pawl.All(clients[0].Semaphore("jobs", 2), clients[0].Mutex("table:a")).Do(ctx, nothing), nil)
+	})
+}
+
+// On SQL and ZooKeeper, a semaphore serves many callers only through hand-offs, which a TryLock does not get.
+func TestAllHandsOffPermitsBesideFreeLocks(t *testing.T) {
+	inWorld(t, func(t *world) {
+		const callers = 40
+		var requests atomic.Int32
+		c := pawl.New(testkit.WithFault(t.store.Share(), func(ctx context.Context, call testkit.Call) error {
+			if call.Method == "Try" {
+				requests.Add(1)
+				time.Sleep(time.Millisecond)
+			}
+			return call.Send(ctx)
+		})).With(pawl.Options{Slice: time.Second})
+		defer c.Close()
+
+		var calls sync.WaitGroup
+		for i := range callers {
+			job := pawl.All(c.Semaphore("jobs", 2), c.Mutex(fmt.Sprint("table:", i)))
+			calls.Go(func() { want(t, "All", job.Do(t.Context(), sleepFor(10*time.Millisecond)), nil) })
+		}
+		calls.Wait()
+		if n := requests.Load(); n > callers*3/2 {
+			t.Errorf("%d callers have sent %d requests, want few besides one for each table", callers, n)
+		}
+	})
+}
+
+func TestAllReportsAMismatchBeforeItWaitsForALaterLock(t *testing.T) {
+	inWorld(t, func(t *world) {
+		other, _ := t.process()
+		defer t.must(other.Mutex("jobs")).Unlock()
+		defer t.must(other.Mutex("table:a")).Unlock()
+
+		c, _ := t.process(pawl.Options{Wait: time.Minute})
+		wantIs(t, pawl.All(c.Semaphore("jobs", 3), c.Mutex("table:a")).Do(t.Context(), nothing), pawl.ErrMismatch)
 	})
 }
 
