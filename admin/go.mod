@@ -3,7 +3,7 @@ module github.com/pawl-lock/pawl/admin
 go 1.26.0
 
 require (
-	github.com/pawl-lock/pawl v0.0.0-20270103115234-72db95b36ff4
+	github.com/pawl-lock/pawl v0.0.0-20270103155413-af9efe9c00cc
 	maragu.dev/gomponents v1.2.0
 )
 

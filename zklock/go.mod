@@ -4,7 +4,7 @@ go 1.26
 
 require (
 	github.com/go-zookeeper/zk v1.0.4
-	github.com/pawl-lock/pawl v0.0.0-20270103115234-72db95b36ff4
+	github.com/pawl-lock/pawl v0.0.0-20270103155413-af9efe9c00cc
 )
 
 replace github.com/pawl-lock/pawl => ..
