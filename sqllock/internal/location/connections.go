@@ -30,6 +30,8 @@ type pgxConn = stdlib.Conn
 type trackedConn struct {
 	*pgxConn
 	set *connections
+
+	preferredPrimary bool // the pool did so when it began to open this connection
 }
 
 func (c *trackedConn) Close() error {
@@ -39,7 +41,7 @@ func (c *trackedConn) Close() error {
 
 // track adds conn to the set, and returns what the pool must use in its place.
 func (s *connections) track(conn *stdlib.Conn) *trackedConn {
-	tracked := &trackedConn{conn, s}
+	tracked := &trackedConn{pgxConn: conn, set: s}
 	s.addresses.Store(tracked, addressOf(conn))
 	return tracked
 }

@@ -43,15 +43,19 @@ func (c *postgresConnector) Connect(ctx context.Context) (sqldriver.Conn, error)
 		return c.connect(ctx, c.config)
 	}
 
+	c.preference.Follow(ctx)
+	prefersPrimary := c.preference.primary.Load()
 	conn, err := c.connectAsPreferred(ctx)
 	if err != nil || c.preference.untracked {
 		return conn, err
 	}
-	return c.preference.open.track(conn.(*stdlib.Conn)), nil
+
+	tracked := c.preference.open.track(conn.(*stdlib.Conn))
+	tracked.preferredPrimary = prefersPrimary
+	return tracked, nil
 }
 
 func (c *postgresConnector) connectAsPreferred(ctx context.Context) (sqldriver.Conn, error) {
-	c.preference.Follow(ctx)
 	if c.preference.primary.Load() || c.preference.writes.Load() {
 		return c.connectToPrimary(ctx)
 	}
