@@ -4,7 +4,7 @@ go 1.26
 
 require (
 	github.com/go-zookeeper/zk v1.0.4
-	github.com/pawl-lock/pawl v0.0.0-20270103155413-af9efe9c00cc
+	github.com/pawl-lock/pawl v0.0.0-20270103163800-02a53e649148
 )
 
 replace github.com/pawl-lock/pawl => ..
