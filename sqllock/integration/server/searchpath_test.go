@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log"
-	"log/slog"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -16,50 +14,9 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/sqllock"
 )
-
-// schemaWarnings collects the warnings about schemas in the default log. A test that uses it cannot be parallel.
-type schemaWarnings struct {
-	mu    sync.Mutex
-	lines []string
-}
-
-func captureSchemaWarnings(t *testing.T) *schemaWarnings {
-	w := &schemaWarnings{}
-	logger, output, flags := slog.Default(), log.Writer(), log.Flags()
-	t.Cleanup(func() {
-		slog.SetDefault(logger)
-		log.SetOutput(output)
-		log.SetFlags(flags)
-	})
-	slog.SetDefault(slog.New(slog.NewTextHandler(w, nil)))
-	return w
-}
-
-func (w *schemaWarnings) Write(line []byte) (int, error) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if strings.Contains(string(line), "several schemas") {
-		w.lines = append(w.lines, string(line))
-	}
-	return len(line), nil
-}
-
-// want checks that one warning with all of parts was logged since the last call, or none if there are no parts.
-func (w *schemaWarnings) want(t *testing.T, when string, parts ...string) {
-	t.Helper()
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	lines := w.lines
-	w.lines = nil
-	if len(lines) != min(len(parts), 1) {
-		t.Fatalf("%s: %d warnings: %q", when, len(lines), lines)
-	}
-	for _, part := range parts {
-		mustSay(t, when, errors.New(lines[0]), "level=WARN", part)
-	}
-}
 
 // as returns the product as another user reaches it, who has the tests' password.
 func (s product) as(user string) product {
@@ -83,18 +40,18 @@ func (s product) onCallersPool(t *testing.T) *sqllock.Driver {
 }
 
 func TestTablesInSeveralSchemasAreReportedOnce(t *testing.T) {
-	s, warnings := postgres(t), captureSchemaWarnings(t)
+	s, warnings := postgres(t), testkit.CaptureDefaultLog(t, "several schemas")
 	s.exec(t, "CREATE SCHEMA unrelated; CREATE TABLE unrelated.pawl_lock (n INT)")
 	shop := s.withOwnSchema(t, "shop")
 	mustAcquire(t, shop.open(t), "held", time.Minute)
 	check(t, try(t, shop.onCallersPool(t), "a"))
-	warnings.want(t, "with one set of tables")
+	warnings.WantWarning(t, "with one set of tables")
 
 	s.open(t)
-	warnings.want(t, "after the creation of a second set", "the new table public.pawl_lock", "use shop.pawl_lock have",
+	warnings.WantWarning(t, "after the creation of a second set", "the new table public.pawl_lock", "use shop.pawl_lock have",
 		"already in use (shop)")
 	check(t, try(t, s.open(t), "b"))
-	warnings.want(t, "at a later Open")
+	warnings.WantWarning(t, "at a later Open")
 
 	d := shop.onCallersPool(t)
 	var callers sync.WaitGroup
@@ -107,12 +64,12 @@ func TestTablesInSeveralSchemasAreReportedOnce(t *testing.T) {
 	}
 	callers.Wait()
 	check(t, d.CreateSchema(within(t, soon)))
-	warnings.want(t, "on the caller's pool", "leads to shop.pawl_lock", "use public.pawl_lock have", "in use (here shop)")
+	warnings.WantWarning(t, "on the caller's pool", "leads to shop.pawl_lock", "use public.pawl_lock have", "in use (here shop)")
 
 	third := s.withOwnSchema(t, "third")
 	s.exec(t, "ALTER USER third SET search_path = third")
 	check(t, third.onCallersPool(t).CreateSchema(within(t, soon)))
-	warnings.want(t, "after a creation on the caller's pool", "public.pawl_lock, shop.pawl_lock", "already in use, in")
+	warnings.WantWarning(t, "after a creation on the caller's pool", "public.pawl_lock, shop.pawl_lock", "already in use, in")
 
 	s.table = "shop.pawl_lock"
 	if err := try(t, s.onCallersPool(t), "held"); !errors.Is(err, driver.ErrHeld) {
@@ -122,7 +79,7 @@ func TestTablesInSeveralSchemasAreReportedOnce(t *testing.T) {
 	s.open(t)
 	s.table = "shop.locks"
 	s.open(t)
-	warnings.want(t, "with a schema in Options.Table")
+	warnings.WantWarning(t, "with a schema in Options.Table")
 }
 
 // catalogReads counts the statements that look for other schemas.
@@ -138,7 +95,7 @@ func (n *catalogReads) TraceQueryStart(ctx context.Context, _ *pgx.Conn, q pgx.T
 func (*catalogReads) TraceQueryEnd(context.Context, *pgx.Conn, pgx.TraceQueryEndData) {}
 
 func TestOnlyTheFirstRequestLooksForSchemas(t *testing.T) {
-	s, warnings := postgres(t), captureSchemaWarnings(t)
+	s, warnings := postgres(t), testkit.CaptureDefaultLog(t, "several schemas")
 	s.open(t)
 	useNewPool := func() {
 		config, err := pgxpool.ParseConfig(s.URL)
@@ -159,7 +116,7 @@ func TestOnlyTheFirstRequestLooksForSchemas(t *testing.T) {
 		}
 	}
 	useNewPool()
-	warnings.want(t, "with one set of tables")
+	warnings.WantWarning(t, "with one set of tables")
 
 	ddl, err := sqllock.Schema(sqllock.PostgreSQL, nil)
 	check(t, err)
@@ -167,7 +124,7 @@ func TestOnlyTheFirstRequestLooksForSchemas(t *testing.T) {
 		s.exec(t, fmt.Sprintf("CREATE SCHEMA tenant%d; SET search_path = tenant%[1]d; %s", i, ddl))
 	}
 	useNewPool()
-	warnings.want(t, "with a schema for each tenant", "tenant4.pawl_lock and 2 more", "in use (here public)")
+	warnings.WantWarning(t, "with a schema for each tenant", "tenant4.pawl_lock and 2 more", "in use (here public)")
 }
 
 func TestLocksWorkIfTheSchemasCannotBeRead(t *testing.T) {
