@@ -110,6 +110,7 @@ func (s *pageData) more() g.Node {
 	out = append(out, el("section", before...))
 	if s.Row != nil && s.Row.Oldest() != nil {
 		out = append(out, el("section", el("h2", text("Force-release from a terminal")),
+			dataWarning(s.Row.Oldest()),
 			el("pre", text(s.UnlockCommand(s.Row.Lock, s.Row.Oldest()))),
 			when(s.Backend.URL == "", func() g.Node {
 				return el("p",

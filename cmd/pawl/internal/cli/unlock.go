@@ -26,6 +26,9 @@ Use it when the holder has died and its lease has not expired yet. A live holder
 notices only at its next renewal, and works beside the new holder until then:
 stop it instead.
 
+With layout=plain on Redis, every string key counts as a lock, so a force-release
+can delete an application's data. pawl warns of that unless you pass --token.
+
 pawl shows the holder and asks for confirmation. A script passes --token, so that
 it cannot release the lock of a later holder. It never removes the stored result
 of a Once: see 'pawl delete-result'.
@@ -93,13 +96,19 @@ func chooseHold(t target, i pawl.Info, token string, in io.Reader, out io.Writer
 		}
 		return i.Holders[at], nil
 	}
+
 	h := i.Holders[0]
 	if !isTerminal(in) || len(i.Holders) > 1 {
 		return none, &failure{code: exitUsage,
-			text: fmt.Sprintf("%q: %s. To force-release this hold, run%s:", i.Name, heldBy(i.Holders), passwordNote(t)),
+			text: fmt.Sprintf("%q: %s. %sTo force-release this hold, run%s:", i.Name, heldBy(i.Holders), dataWarning(h),
+				passwordNote(t)),
 			hint: unlockCommand(t, i.Name, h)}
 	}
+
 	show(out, i, t.String())
+	if watch.MayBeData(h) {
+		fmt.Fprintf(out, "\n%s", watch.DataWarning)
+	}
 	if !confirm(in, out, "If the holder is alive, the next one will work beside it. Force-release?") {
 		return none, &failure{code: exitConflict, text: fmt.Sprintf("%q: not released", i.Name)}
 	}
@@ -114,9 +123,17 @@ func noSuchToken(t target, i pawl.Info, token string) *failure {
 			text: fmt.Sprintf("%q: no hold has the token %s: %s", i.Name, field(token), heldBy(i.Holders))}
 	}
 	return &failure{code: exitConflict,
-		text: fmt.Sprintf("%q: %s. The backend shows no token for this hold. If it is the one you mean, run%s:", i.Name,
-			heldBy(i.Holders[at:at+1]), passwordNote(t)),
+		text: fmt.Sprintf("%q: %s. %sThe backend shows no token for this hold. If it is the one you mean, run%s:", i.Name,
+			heldBy(i.Holders[at:at+1]), dataWarning(i.Holders[at]), passwordNote(t)),
 		hint: unlockCommand(t, i.Name, i.Holders[at])}
+}
+
+// dataWarning returns a sentence and a space if h may be an application's data, and otherwise "".
+func dataWarning(h pawl.Holder) string {
+	if watch.MayBeData(h) {
+		return watch.DataWarning + " "
+	}
+	return ""
 }
 
 func unlockCommand(t target, name string, h pawl.Holder) string {

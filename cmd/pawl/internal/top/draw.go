@@ -248,6 +248,9 @@ func (t *top) footer(s *screen) {
 		s.add(bold, "Force-release %s?", console.Fit(t.name, max(1, s.width-15)))
 		s.add("", "Held by %s for %s", console.Fit(watch.Who(h.Holder)+" "+watch.Where(h.Holder), max(1, s.width-20)),
 			watch.Short(t.view.At.Sub(h.Since)))
+		if watch.MayBeData(h.Holder) {
+			s.wrap(red, "", watch.DataWarning)
+		}
 		s.wrap(yellow, "", "If the holder is alive, the next one will work beside it.")
 		s.add("", "Its %s is %s", identifier(h), h.Identifier())
 		s.wrap(bold, "", fmt.Sprintf("Type %s and Enter to confirm, or Esc to cancel: %s_",

@@ -1,0 +1,142 @@
+//go:build linux
+
+package main
+
+import (
+	"os/exec"
+	"strings"
+	"testing"
+
+	"github.com/pawl-lock/pawl/etcdlock/etcdtest"
+	"github.com/pawl-lock/pawl/redislock/redistest"
+)
+
+// This file tests the warning before a force-release that may delete an application's data. test/admin has the web UI.
+
+const dataWarning = "deletes this key, which may be an application's data"
+
+// wantDataWarning checks that every way to a force-release of x has the warning, or that none has. It releases nothing.
+func (s *sandbox) wantDataWarning(want bool) {
+	s.t.Helper()
+	check := func(where, text string) {
+		s.t.Helper()
+		if strings.Contains(text, dataWarning) != want {
+			s.t.Errorf("%s: want the warning: %v, got %q", where, want, text)
+		}
+	}
+
+	script := s.start("unlock", "x")
+	script.wantCode(64)
+	check("without a terminal", script.err.String())
+
+	wrongToken := s.start("unlock", "--token", "1", "x")
+	wrongToken.wantCode(1)
+	if strings.Contains(wrongToken.err.String(), "pawl unlock") {
+		check("after a wrong token", wrongToken.err.String())
+	}
+
+	terminal := s.on("pawl", "unlock", "x")
+	terminal.await("[y/N]")
+	check("before the question", terminal.text.String())
+	terminal.keys("n\n")
+	terminal.await("not released")
+}
+
+// runProposedUnlock runs the command that pawl unlock prints for a script.
+func (s *sandbox) runProposedUnlock() {
+	s.t.Helper()
+	script := s.start("unlock", "x")
+	script.wantCode(64)
+	_, command, _ := strings.Cut(script.err.String(), "run:\n")
+
+	unlock := s.startCommand(exec.Command("sh", "-c", command))
+	unlock.wantCode(0)
+	if printed := unlock.out.String() + unlock.err.String(); printed != "" {
+		s.t.Errorf("%s printed %q", command, printed)
+	}
+}
+
+func TestUnlockWarnsOfDataOnRedis(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		layout string
+		write  []string
+	}{
+		"a counter":           {"plain", []string{"SET", "x", "100"}},
+		"a cached value":      {"plain", []string{"SET", "x", "{}", "EX", "600"}},
+		"a hash of counters":  {"redisson", []string{"HSET", "x", "sku:1001", "2"}},
+		"a hash with a clock": {"redisson", []string{"HSET", "x", "user:7", "1798225340305223"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			server := redistest.Start(t)
+			s := onURL(t, server.URL+"?layout="+c.layout)
+			server.Do(c.write...)
+
+			s.wantDataWarning(true)
+			s.expect(0, "", "inspect", "x")
+
+			s.runProposedUnlock()
+			if reply := server.Do("TYPE", "x"); reply != "none" {
+				t.Errorf("the key is still a %s", reply)
+			}
+		})
+	}
+}
+
+// etcd refuses the force-release of a key that has data and no lease.
+func TestUnlockWarnsOfDataOnEtcd(t *testing.T) {
+	t.Parallel()
+	cluster := etcdtest.Start(t, etcdtest.Options{})
+	etcdctl, err := etcdtest.Etcdctl()
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := onURL(t, "etcd://"+cluster.Members[0].Addr+"/app")
+	const register = `lease=$("$@" lease grant 600 | cut -d ' ' -f 2); "$@" put --lease "$lease" app/x/17 10.0.0.7:8080`
+	s.startCommand(exec.Command("sh", "-ec", register, "sh", etcdctl, "--endpoints", cluster.Members[0].Addr)).wantCode(0)
+
+	s.wantDataWarning(true)
+	s.runProposedUnlock()
+}
+
+func TestUnlockDoesNotWarnOfALock(t *testing.T) {
+	t.Parallel()
+	for _, query := range []string{"", "?layout=plain", "?layout=redisson"} {
+		t.Run("pawl's hold"+query, func(t *testing.T) {
+			t.Parallel()
+			s := onURL(t, redistest.Start(t).URL+query)
+			s.hold(holds)
+			s.wantDataWarning(false)
+		})
+	}
+
+	t.Run("Redisson's hold", func(t *testing.T) {
+		t.Parallel()
+		server := redistest.Start(t)
+		server.Do("HSET", "x", "8743c9c0-0795-4907-87fd-6c719a6b4586:1", "1")
+		onURL(t, server.URL+"?layout=redisson").wantDataWarning(false)
+	})
+
+	t.Run("a minimum hold", func(t *testing.T) {
+		own, redisson := redistest.Start(t).URL, redistest.Start(t).URL+"?layout=redisson"
+		etcd := etcdtest.Start(t, etcdtest.Options{}).URL
+		for _, s := range []*sandbox{onFiles(t), onURL(t, own), onURL(t, redisson), onURL(t, etcd)} {
+			s.abandon()
+			s.wantDataWarning(false)
+		}
+	})
+}
+
+func TestTopWarnsOfData(t *testing.T) {
+	t.Parallel()
+	server := redistest.Start(t)
+	server.Do("SET", "x", "100")
+
+	c := onURL(t, server.URL+"?layout=plain").on("pawl", "top")
+	c.await("never expires")
+	c.keys("\r")
+	c.await("holder  ")
+	c.keys("b")
+	c.await(dataWarning)
+}
