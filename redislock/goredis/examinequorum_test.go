@@ -3,6 +3,7 @@ package goredis_test
 import (
 	"context"
 	"fmt"
+	"net"
 	"slices"
 	"strings"
 	"testing"
@@ -71,6 +72,30 @@ func TestExamineDoesNotGuessTheHostsOfMembers(t *testing.T) {
 	defer q.Close()
 
 	examiners{q}.want(t, "ok quorum: not checked: .*: 2, 3 ->")
+}
+
+// go-redis gives such clients the address localhost:6379, which they never use.
+func TestExamineDoesNotCountTheDefaultAddressBesideADialer(t *testing.T) {
+	t.Parallel()
+	s, _ := startMembers(t)
+	quorum := func(addrOf func(*redistest.Server) string) examiners {
+		var members []driver.Driver
+		for _, server := range s {
+			dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
+				return new(net.Dialer).DialContext(ctx, "tcp", server.Addr)
+			}
+			c := redis.NewClient(&redis.Options{Addr: addrOf(server), Dialer: dial})
+			t.Cleanup(func() { c.Close() })
+			members = append(members, over(t, c, nil))
+		}
+		q := redlock.New(members, nil)
+		t.Cleanup(func() { q.Close() })
+		return examiners{quorumOnly{q}}
+	}
+
+	quorum(func(*redistest.Server) string { return "" }).want(t, "ok quorum: not checked: .*: 1, 2, 3 ->")
+	quorum(func(s *redistest.Server) string { return fmt.Sprint("localhost:", s.Port()) }).want(t,
+		"warning quorum: members 1 and 2 are on one host .localhost.")
 }
 
 func TestExamineDurableQuorum(t *testing.T) {

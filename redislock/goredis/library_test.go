@@ -2,6 +2,7 @@ package goredis
 
 import (
 	"context"
+	"net"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -26,6 +27,27 @@ func newGoRedis(t *testing.T, o redis.Options) *redis.Client {
 		t.Fatal(err)
 	}
 	return c
+}
+
+// The workaround is in client.Addr. No client of this test connects.
+func TestGoRedisFillsInAnAddressAndADialer(t *testing.T) {
+	t.Parallel()
+	dial := func(context.Context, string, string) (net.Conn, error) { return nil, net.ErrClosed }
+	for name, c := range map[string]struct {
+		options redis.Options
+		want    string
+	}{
+		"neither":            {redis.Options{}, "localhost:6379"},
+		"the usual address":  {redis.Options{Addr: "localhost:6379"}, "localhost:6379"},
+		"a dialer":           {redis.Options{Dialer: dial}, ""},
+		"a dialer's address": {redis.Options{Dialer: dial, Addr: "localhost:6380"}, "localhost:6380"},
+	} {
+		single := redis.NewClient(&c.options)
+		if got := (&client{single: single}).Addr(); got != c.want {
+			t.Errorf("%s: the address is %q, want %q", name, got, c.want)
+		}
+		single.Close()
+	}
 }
 
 // The workaround is the type command.
