@@ -27,6 +27,7 @@ install() {
 }
 
 [ -n "${MYSQL_BIN:-}" ] || install mysql-8.4 mysqld mysql-server=8.4.2
+install mysql-8.0 mysqld mysql-server=8.0.21
 install mysql-9 mysqld mysql-server=9.6
 install postgres-18 postgres postgresql=18.6 "${PAWL_POSTGRES_SERVERS:-}"
 install redis-6.2 redis-server redis-server=6.2.6

@@ -3,6 +3,7 @@ package sqllock
 import (
 	"context"
 	"database/sql"
+	"fmt"
 	"net"
 	"strings"
 
@@ -19,11 +20,7 @@ import (
 //
 // A member's own group does not count: the statement omits the channels of Group Replication, and Galera has none.
 func (m mysql) examineSources(ctx context.Context, c *conn, l *checkup.List) {
-	query := "SHOW REPLICA STATUS"
-	if m.product == mysqlserver.MariaDB {
-		query = "SHOW ALL REPLICAS STATUS" // Otherwise it omits the channels that have a name.
-	}
-	channels, err := c.channels(ctx, query)
+	channels, keyword, err := m.readChannels(ctx, c)
 	switch {
 	case sqlerr.Of(err).MySQL != 0: // The user lacks a privilege, which the error names, or the server lacks the statement.
 		l.Fine(checkup.Replication, "not checked: whether this server is a writable replica: %v", err)
@@ -42,11 +39,13 @@ func (m mysql) examineSources(ctx context.Context, c *conn, l *checkup.List) {
 		}
 	}
 
-	const remedy = "name the primary, and set read_only on its replicas; " +
-		"if this server was promoted, run STOP REPLICA and RESET REPLICA ALL for each old channel"
+	remedy := fmt.Sprintf("name the primary, and set read_only on its replicas; "+
+		"if this server was promoted, run STOP %[1]s and RESET %[1]s ALL for each old channel", keyword)
+	const exception = "; accept this warning if all processes lock on this server, " +
+		"as on a primary that replicates only other databases, or on the active server of a two-way pair"
 	switch {
 	case len(running) > 0:
-		l.Warn(checkup.Replication, remedy, "this server accepts writes, but replicates from %s: "+
+		l.Warn(checkup.Replication, remedy+exception, "this server accepts writes, but replicates from %s: "+
 			"a lock can have a holder on each server", strings.Join(running, ", "))
 	case len(stopped) > 0:
 		l.Fine(checkup.Replication, "replication from %s is stopped, so this server is a promoted or a paused replica: %s",
@@ -54,10 +53,28 @@ func (m mysql) examineSources(ctx context.Context, c *conn, l *checkup.List) {
 	}
 }
 
+// readChannels returns the replication channels, and the keyword of this server's statements about them: REPLICA, or
+// SLAVE on MySQL before 8.0.22. It does not go by the version, since a proxy may report one of its own.
+func (m mysql) readChannels(ctx context.Context, c *conn) (channels []channelStatus, keyword string, err error) {
+	if m.product == mysqlserver.MariaDB {
+		channels, err = c.channels(ctx, "SHOW ALL REPLICAS STATUS") // Without ALL it omits the channels that have a name.
+		return channels, "REPLICA", err
+	}
+
+	const syntaxError = 1064
+	channels, err = c.channels(ctx, "SHOW REPLICA STATUS")
+	if sqlerr.Of(err).MySQL != syntaxError {
+		return channels, "REPLICA", err
+	}
+
+	channels, err = c.channels(ctx, "SHOW SLAVE STATUS")
+	return channels, "SLAVE", err
+}
+
 // channelStatus is a row of SHOW REPLICA STATUS, by the names that its columns have in MySQL.
 type channelStatus map[string]string
 
-// mysqlColumnNames translates the columns of MariaDB.
+// mysqlColumnNames translates the columns of MariaDB and of SHOW SLAVE STATUS.
 var mysqlColumnNames = strings.NewReplacer("Master", "Source", "Slave", "Replica")
 
 func (s channelStatus) source() string { return net.JoinHostPort(s["Source_Host"], s["Source_Port"]) }

@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// StartMySQL starts a MySQL server (8.0.30 or later) and waits until it answers. args are added to its command line.
+// StartMySQL starts a MySQL server (8.0.21 or later) and waits until it answers. args are added to its command line.
 // It ends with the test. The program mysqld is looked for in $MYSQL_BIN, by default $PAWL_SERVERS/mysql-8.4/bin;
 // $PAWL_SERVERS defaults to $HOME/.cache/pawl/servers.
 func StartMySQL(t testing.TB, args ...string) *Server {
@@ -30,6 +30,7 @@ func mysqlFamily() kind {
 	return mariadb
 }
 
+// A server ignores an option with the prefix "loose" if it is too old to know it.
 var mysql = kind{
 	name: "mysql",
 	install: func(s *Server) (*exec.Cmd, error) {
@@ -37,12 +38,12 @@ var mysql = kind{
 			return nil, fmt.Errorf("install conda-forge's mysql-server, and set MYSQL_BIN to the directory of mysqld: %w", err)
 		}
 		args := []string{"--no-defaults", "--initialize-insecure", "--datadir=" + filepath.Join(s.Dir, "data"),
-			"--tmpdir=" + s.Dir, "--innodb-redo-log-capacity=16M", "--innodb-use-native-aio=OFF"}
+			"--tmpdir=" + s.Dir, "--loose-innodb-redo-log-capacity=16M", "--innodb-use-native-aio=OFF"}
 		return exec.Command(mysqld(), append(args, asRoot()...)...), writeInitFile(s)
 	},
 	run: func(s *Server) (*exec.Cmd, error) {
 		args := append(serverArgs(s), "--mysqlx=OFF", "--skip-log-bin", "--performance-schema=OFF",
-			"--innodb-redo-log-capacity=16M", "--innodb-use-native-aio=OFF", "--innodb-log-writer-threads=OFF",
+			"--loose-innodb-redo-log-capacity=16M", "--innodb-use-native-aio=OFF", "--loose-innodb-log-writer-threads=OFF",
 			"--secure-file-priv=NULL")
 		return exec.Command(mysqld(), append(args, s.args...)...), nil
 	},

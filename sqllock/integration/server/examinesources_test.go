@@ -3,12 +3,31 @@ package server_test
 import (
 	"fmt"
 	"net"
+	"strings"
 	"testing"
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/sqllock/sqltest"
 )
+
+// lacksReplicaStatements reports whether the server is a MySQL before 8.0.22, whose statements say SLAVE and MASTER.
+func (s product) lacksReplicaStatements(t *testing.T) bool {
+	return s.count(t, `SELECT VERSION() REGEXP '^8[.]0[.](1?[0-9]|2[01])(-|$)'`) == 1
+}
+
+// inItsTerms returns a statement about replication as the server spells it.
+func (s product) inItsTerms(t *testing.T, statement string) string {
+	if s.lacksReplicaStatements(t) {
+		return strings.NewReplacer("REPLICATION SOURCE", "MASTER", "SOURCE", "MASTER", "REPLICA", "SLAVE").Replace(statement)
+	}
+	return statement
+}
+
+func (s product) execInItsTerms(t *testing.T, statement string) {
+	t.Helper()
+	s.exec(t, s.inItsTerms(t, statement))
+}
 
 // addSource makes the server replicate from the one at addr. The default channel is "".
 func (s product) addSource(t *testing.T, channel, addr string) {
@@ -19,15 +38,15 @@ func (s product) addSource(t *testing.T, channel, addr string) {
 		change = "CHANGE REPLICATION SOURCE TO SOURCE_HOST = '%s', SOURCE_PORT = %s, SOURCE_USER = 'pawl', " +
 			"SOURCE_PASSWORD = '%s', GET_SOURCE_PUBLIC_KEY = 1 FOR CHANNEL '%s'"
 	}
-	s.exec(t, fmt.Sprintf(change, host, port, s.secrets()[0], channel))
-	s.exec(t, "START REPLICA FOR CHANNEL '"+channel+"'")
+	s.execInItsTerms(t, fmt.Sprintf(change, host, port, s.secrets()[0], channel))
+	s.execInItsTerms(t, "START REPLICA FOR CHANNEL '"+channel+"'")
 }
 
 // removeSource applies the remedy for a replica that was promoted.
 func (s product) removeSource(t *testing.T, channel string) {
 	t.Helper()
-	s.exec(t, "STOP REPLICA FOR CHANNEL '"+channel+"'")
-	s.exec(t, "RESET REPLICA ALL FOR CHANNEL '"+channel+"'")
+	s.execInItsTerms(t, "STOP REPLICA FOR CHANNEL '"+channel+"'")
+	s.execInItsTerms(t, "RESET REPLICA ALL FOR CHANNEL '"+channel+"'")
 }
 
 func (s product) wantNoSource(t *testing.T) {
@@ -58,6 +77,14 @@ func TestExamineSourcesOfAWritableReplica(t *testing.T) {
 	want(driver.Warning, "replicates from "+primary.Addr+":")
 	primary.wantNoSource(t)
 
+	remedy := replica.examineAs(t, "pawl")["replication"].Remedy
+	for _, part := range []string{"set read_only", replica.inItsTerms(t, "STOP REPLICA and RESET REPLICA ALL"),
+		"accept this warning if all processes lock on this server"} {
+		if !strings.Contains(remedy, part) {
+			t.Errorf("the remedy %q lacks %q", remedy, part)
+		}
+	}
+
 	replica.exec(t, "SET GLOBAL read_only = 1")
 	all := replica.examineAs(t, "pawl")
 	all.want(t, "role", driver.Failure, "read-only")
@@ -67,12 +94,12 @@ func TestExamineSourcesOfAWritableReplica(t *testing.T) {
 	replica.exec(t, "SET GLOBAL read_only = 0")
 
 	for _, thread := range []string{"SQL_THREAD", "IO_THREAD"} { // An error stops only one of them.
-		replica.exec(t, "STOP REPLICA "+thread)
+		replica.execInItsTerms(t, "STOP REPLICA "+thread)
 		want(driver.Warning, primary.Addr)
-		replica.exec(t, "START REPLICA")
+		replica.execInItsTerms(t, "START REPLICA")
 	}
 
-	replica.exec(t, "STOP REPLICA")
+	replica.execInItsTerms(t, "STOP REPLICA")
 	want(driver.Fine, "replication from "+primary.Addr+" is stopped")
 
 	unreachable := unusedAddr(t)
