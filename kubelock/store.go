@@ -29,7 +29,7 @@ func (s store) lease(ctx context.Context, method, path string, body object) (rec
 	if err == nil && l.Metadata.ResourceVersion == "" {
 		err = errors.New("kubelock: the response is not a Lease: check the API server's URL")
 	}
-	return l.object(now), err
+	return l.asRecord(now), err
 }
 
 // Get reads without a resourceVersion, which Kubernetes defines as a consistent read.
@@ -115,7 +115,7 @@ func (s store) List(ctx context.Context, _ string) iter.Seq2[records.Entry, erro
 			}
 
 			for _, l := range page.Items {
-				if !yield(records.Entry{Key: l.Metadata.Name, Object: l.object(now)}, nil) {
+				if !yield(records.Entry{Key: l.Metadata.Name, Object: l.asRecord(now)}, nil) {
 					return
 				}
 			}
@@ -161,7 +161,7 @@ func (s store) Watch(ctx context.Context, key string, observe func(records.Objec
 		case err != nil:
 			return err
 		case event.Type == "ADDED", event.Type == "MODIFIED":
-			observe(event.Object.object(time.Time{}))
+			observe(event.Object.asRecord(time.Time{}))
 		case event.Type == "DELETED":
 			observe(records.Object{})
 		default:
