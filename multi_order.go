@@ -12,7 +12,7 @@ import (
 // that lock, although callers that do not need it could use them.
 
 // passStrategy says how a pass treats the early semaphores. A call moves on to the next strategy when it is refused a
-// lock that its current one only tries:
+// lock that its current one restricts to a try:
 //
 //	tryOthers --another lock is busy--> tryPermitsLast --no permit is free--> waitInOrder
 //
@@ -25,6 +25,9 @@ const (
 	tryPermitsLast                     // wait for the other locks, and then try them
 	waitInOrder                        // wait for every lock
 )
+
+// advanceStrategy moves on to the next strategy. waitInOrder restricts no lock, so it is never left.
+func (s *lockSet) advanceStrategy() { s.strategy++ }
 
 func (s *lockSet) findEarlySemaphores() {
 	for i, t := range s.locks {
@@ -41,17 +44,18 @@ func (s *lockSet) isPostponed(i int) bool {
 	return s.strategy == tryPermitsLast && slices.Contains(s.early, i)
 }
 
-// strategyOnlyTries reports whether the strategy forbids a wait for lock i while others are held.
-func (s *lockSet) strategyOnlyTries(i int) bool {
+// strategyRestricts reports whether the strategy forbids a wait for lock i while others are held.
+func (s *lockSet) strategyRestricts(i int) bool {
 	if s.strategy == tryOthers && len(s.early) > 0 {
 		return i > s.early[0] && isNoSemaphore(s.locks[i])
 	}
 	return s.isPostponed(i)
 }
 
-// isOnlyTried reports whether a pass that begins with the lock first must not wait for the lock i.
-func (s *lockSet) isOnlyTried(i, first int) bool {
-	return i < first || i > first && s.strategyOnlyTries(i)
+// mustNotWaitFor reports whether a pass that begins with the lock first may only try the lock i. That has one of two
+// reasons: i precedes first in the lock order, so that a wait could deadlock, or the strategy restricts i.
+func (s *lockSet) mustNotWaitFor(i, first int) bool {
+	return i < first || i > first && s.strategyRestricts(i)
 }
 
 // firstInOrder returns the index of the first lock that is not postponed.
