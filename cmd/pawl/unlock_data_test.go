@@ -84,20 +84,26 @@ func TestUnlockWarnsOfDataOnRedis(t *testing.T) {
 	}
 }
 
-// etcd refuses the force-release of a key that has data and no lease.
 func TestUnlockWarnsOfDataOnEtcd(t *testing.T) {
 	t.Parallel()
-	cluster := etcdtest.Start(t, etcdtest.Options{})
+	addr := etcdtest.Start(t, etcdtest.Options{}).Members[0].Addr
 	etcdctl, err := etcdtest.Etcdctl()
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := onURL(t, "etcd://"+cluster.Members[0].Addr+"/app")
-	const register = `lease=$("$@" lease grant 600 | cut -d ' ' -f 2); "$@" put --lease "$lease" app/x/17 10.0.0.7:8080`
-	s.startCommand(exec.Command("sh", "-ec", register, "sh", etcdctl, "--endpoints", cluster.Members[0].Addr)).wantCode(0)
+	s := onURL(t, "etcd://"+addr+"/app")
 
-	s.wantDataWarning(true)
-	s.runProposedUnlock()
+	for _, write := range []string{
+		`lease=$("$@" lease grant 600 | cut -d ' ' -f 2); "$@" put --lease "$lease" app/x/17 10.0.0.7:8080`,
+		`"$@" put app/x/17/owner alice`,
+		`"$@" put app/x/17 '{"id":"17","label":"rush"}'`,
+	} {
+		s.startCommand(exec.Command("sh", "-ec", write, "sh", etcdctl, "--endpoints", addr)).wantCode(0)
+		s.wantDataWarning(true)
+
+		s.runProposedUnlock()
+		s.expect(1, "", "inspect", "x")
+	}
 }
 
 func TestUnlockDoesNotWarnOfALock(t *testing.T) {

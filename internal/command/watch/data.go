@@ -10,17 +10,24 @@ import (
 // DataWarning precedes every offer to force-release a hold that [MayBeData].
 const DataWarning = "A force-release deletes this key, which may be an application's data instead of a lock."
 
-// lockOwner matches the ID of a hold of pawl or of Redisson: the UUID of its client, a colon, and a number.
+// lockOwner matches the ID of a hold of pawl or of Redisson, which begins with the UUID of its client.
 var lockOwner = regexp.MustCompile(`^(kept/)?[0-9a-f-]{36}:`)
 
-// MayBeData reports whether h may be an application's key that a shared layout takes for another client's lock. Such a
-// hold has no label, and an ID with a colon that names no client:
-//
-//	sha1:310b86e0…   plain keys on Redis and Redlock: any string
-//	sku:1001         Redisson's layout: a field with a colon and a number, in a small hash
-//	etcd:17@42       etcd: a key below the name that ends in hexadecimal digits
-//
-// With plain keys, a minimum hold of pawl has such an ID too.
+// MayBeData reports whether h may be an application's key that a shared layout takes for a lock.
 func MayBeData(h pawl.Holder) bool {
-	return h.Label == "" && strings.Contains(h.ID, ":") && !lockOwner.MatchString(h.ID)
+	if lockOwner.MatchString(h.ID) {
+		return false
+	}
+
+	// Such a key has no label, and one of these IDs:
+	//
+	//	sha1:310b86e0…   plain keys on Redis and Redlock: any string, including a minimum hold of pawl
+	//	sku:1001         Redisson's layout: a field with a colon and a number, in a small hash
+	//	etcd:17@42       etcd: a key below the name that ends in hexadecimal digits
+	isUnknownKey := h.Label == "" && strings.Contains(h.ID, ":")
+
+	// On etcd, a key such as orders/17/owner can pass for pawl's own, with a token. But pawl's own keys always expire.
+	onlyResemblesOwnKey := h.Token != 0 && h.Remaining < 0
+
+	return isUnknownKey || onlyResemblesOwnKey
 }
