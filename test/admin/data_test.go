@@ -71,4 +71,9 @@ func checkDataWarning(t *testing.T, d driver.Driver) {
 			}
 		}
 	}
+
+	counter, _ := locks.Inspect(t.Context(), "stock")
+	if err := locks.Steal(t.Context(), "stock", counter.Holders[0]); err != nil {
+		t.Errorf("the force-release is refused: %v", err)
+	}
 }
