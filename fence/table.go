@@ -35,7 +35,12 @@ const (
 // itself, when no transaction can write to it any more.
 type Table struct {
 	Dialect Dialect // required by Claim; Do detects it
-	Name    string  // "table" or "schema.table": letters, digits, underscores. Default "pawl_fence"
+
+	// Name is "table" or "schema.table", of letters, digits and underscores. Default: "pawl_fence".
+	//
+	// Name the schema (on MySQL, the database) if the writers of a resource differ in theirs, as after USE or with
+	// another search_path. Otherwise each schema has its own high-water marks, and a stale holder can be admitted.
+	Name string
 
 	// Idle is how long a function under Do may go without sending a statement. After that the server ends its
 	// transaction, so that a paused holder does not block the next one. A shorter timeout of the session takes

@@ -15,8 +15,14 @@ import (
 // Table stores the records in the database that the work changes. It is plain data and safe for concurrent use. It
 // needs the privileges SELECT, INSERT, UPDATE and DELETE.
 type Table struct {
-	Dialect   fence.Dialect      // required
-	Name      string             // "table" or "schema.table": letters, digits, underscores. Default "pawl_once"
+	Dialect fence.Dialect // required
+
+	// Name is "table" or "schema.table", of letters, digits and underscores. Default: "pawl_once".
+	//
+	// Name the schema (on MySQL, the database) if the callers of a key differ in theirs, as after USE or with another
+	// search_path. Otherwise each schema has its own records, and the work can run once in each.
+	Name string
+
 	Isolation sql.IsolationLevel // of the transactions. Default: the database's
 }
 

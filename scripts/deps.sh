@@ -3,7 +3,7 @@
 # A program that is there will do, however it was installed. The others are installed on Debian, and named elsewhere.
 set -eu
 [ $# -gt 0 ] || set -- redis-server mariadb-server postgresql zookeeper pgbouncer faketime etcd-server etcd-client \
-	nutcracker python3-kazoo python3-redis default-jdk-headless maven prometheus chromium cron systemd
+	nutcracker python3-kazoo python3-redis default-jdk-headless maven prometheus chromium cron systemd sqlite3
 root=${DPKG_ROOT:-} # set by the tests of this script
 
 have() { command -v "$1" >/dev/null 2>&1; }
@@ -25,7 +25,7 @@ found() {
 	default-jdk-headless) have javac ;;
 	maven) have mvn ;;
 	prometheus) have prometheus && have promtool ;;
-	chromium) have chromium ;;
+	chromium | sqlite3) have "$1" ;;
 	systemd) have systemd-analyze ;;
 	*)
 		echo "no test needs the package $1: see the list in $0" >&2

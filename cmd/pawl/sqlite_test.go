@@ -1,0 +1,109 @@
+//go:build linux
+
+package main
+
+import (
+	"context"
+	"os/exec"
+	"regexp"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/sqllock"
+)
+
+// This file tests what the command and the manual do to an application's SQLite database, with the program sqlite3.
+
+// onApplicationDatabase returns a sandbox whose backend is app.db, which has 50 orders.
+func onApplicationDatabase(t *testing.T) *sandbox {
+	s := onFiles(t)
+	s.env = []string{"PAWL_BACKEND=sqlite://" + s.path("app.db")}
+	s.sqlite("app.db", "CREATE TABLE orders (id); INSERT INTO orders SELECT value FROM generate_series(1, 50)")
+	return s
+}
+
+// sqlite runs statements, and returns their output.
+func (s *sandbox) sqlite(file, statements string) string {
+	s.t.Helper()
+	p := s.startCommand(exec.Command("sqlite3", "-cmd", ".timeout 60000", file, statements))
+	p.wantCode(0)
+	return strings.TrimSpace(p.out.String())
+}
+
+func TestSwitchToWALIsAnnouncedOnce(t *testing.T) {
+	t.Parallel()
+	for _, args := range [][]string{{"run", "x", "--", "true"}, {"acquire", "--ttl", "1m", "x"}} {
+		s := onApplicationDatabase(t)
+		s.expect(0, "", "ls")
+		if mode := s.sqlite("app.db", "PRAGMA journal_mode"); mode != "delete" {
+			t.Errorf("pawl ls has changed the mode to %s", mode)
+		}
+
+		first := s.start(args...)
+		first.wantCode(0)
+		for _, part := range []string{s.path("app.db"), "WAL mode", "can lack rows", "VACUUM INTO"} {
+			first.wantErr(part)
+		}
+		if strings.Count(first.err.String(), "\n") != 1 || strings.Contains(first.out.String(), "WAL mode") {
+			t.Errorf("%s printed %q, and %q on stderr", args[0], first.out.String(), first.err.String())
+		}
+
+		for _, file := range []string{"app.db", "new.db"} {
+			later := s.start("run", "--backend", "sqlite://"+s.path(file), "y", "--", "true")
+			later.wantCode(0)
+			if got := later.err.String(); got != "" {
+				t.Errorf("a run on %s printed %q", file, got)
+			}
+		}
+	}
+}
+
+// keepLocking acquires and releases a lock in a database until the test ends. It stands for the renewals during the
+// backup of a much larger database.
+func keepLocking(t *testing.T, file string) {
+	backend, err := sqllock.Open(t.Context(), "sqlite://"+file, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	locks := pawl.New(backend)
+
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		defer locks.Close()
+		for t.Context().Err() == nil {
+			locks.Mutex("busy").Do(t.Context(), func(context.Context) error { return nil })
+			time.Sleep(5 * time.Millisecond)
+		}
+	})
+	t.Cleanup(wg.Wait)
+}
+
+// The command of docs/sql.md ends while locks keep writing, and its copy has the rows that a plain copy lacks.
+func TestBackupUnderALock(t *testing.T) {
+	t.Parallel()
+	command := regexp.MustCompile(`pawl run .*sqlite3 .*`).FindString(pages(t)["docs/sql.md"])
+	if command == "" {
+		t.Fatal("docs/sql.md has no backup command")
+	}
+	s := onApplicationDatabase(t)
+	s.sqlite("app.db", "CREATE TABLE photos AS SELECT zeroblob(1000000) FROM generate_series(1, 100)")
+	holder, _ := s.hold(holds)
+
+	s.sqlite("app.db", "INSERT INTO orders SELECT value FROM generate_series(51, 100)")
+	s.startCommand(exec.Command("cp", "app.db", "copy.db")).wantCode(0)
+	if got := s.sqlite("copy.db", "SELECT count(*) FROM orders"); got != "50" {
+		t.Errorf("a plain copy has %s orders: is the manual still true?", got)
+	}
+
+	keepLocking(t, s.path("app.db"))
+	s.startCommand(exec.Command("sh", "-c", "exec "+strings.ReplaceAll(command, "/srv", s.dir))).wantCode(0)
+	if got := s.sqlite("backup.db", "SELECT count(*) FROM orders; PRAGMA integrity_check"); got != "100\nok" {
+		t.Errorf("VIOLATION: the backup has %q, want 100 orders and no damage", got)
+	}
+
+	s.touch("go")
+	holder.wantCode(0)
+}
