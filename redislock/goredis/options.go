@@ -7,7 +7,8 @@ import "log/slog"
 type Options = struct {
 	// Prefix is put before every name: a namespace, at most 1024 bytes. The default is "pawl:" for New, so that no lock
 	// is ever a key of the application's, and none for NewRedisson, so that Java sees exactly the name that pawl was
-	// given.
+	// given. For NewRedisson, set only the prefix of Redisson's NameMapper: with any other, the two do not exclude each
+	// other.
 	//
 	// For New, keys that begin with the prefix and "{" are pawl's, so the application must have none. If it has the key
 	// of the prefix and "clock", pawl leaves that as it is, unless it has 16 or 17 digits and a TTL, like pawl's own.
@@ -59,7 +60,8 @@ type Options = struct {
 // package plain, which a program need not import.
 type PlainOptions = struct {
 	// Prefix is put before every name, such as "mutex:" for redis-semaphore, or "job-lock:default:" for ShedLock. The
-	// default is none: the name is the key.
+	// default is none: the name is the key. Clients exclude each other only if they compute the same key. Every string
+	// key that begins with the prefix counts as a lock, so a force-release can delete the application's data.
 	Prefix string
 
 	// SpringRegistry is the registry key of a Spring RedisLockRegistry (without Prefix, if that is set too). It is put

@@ -26,7 +26,8 @@ import (
 // type.
 type Options = struct {
 	// Prefix is put before every name, such as "mutex:" for redis-semaphore, or "job-lock:default:" for ShedLock. The
-	// default is none: the name is the key.
+	// default is none: the name is the key. Clients exclude each other only if they compute the same key. Every string
+	// key that begins with the prefix counts as a lock, so a force-release can delete the application's data.
 	Prefix string
 
 	// SpringRegistry is the registry key of a Spring RedisLockRegistry (without Prefix, if that is set too). It is put
