@@ -6,7 +6,10 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/etcdlock"
 	"github.com/pawl-lock/pawl/etcdlock/etcdtest"
 	"github.com/pawl-lock/pawl/redislock/redistest"
 )
@@ -132,6 +135,38 @@ func TestUnlockDoesNotWarnOfALock(t *testing.T) {
 			s.wantDataWarning(false)
 		}
 	})
+}
+
+// On etcd, the key of a leader has no label.
+func TestUnlockDoesNotWarnOfALeadersMinimumHold(t *testing.T) {
+	t.Parallel()
+	url := etcdtest.Start(t, etcdtest.Options{}).URL
+	backend, err := etcdlock.Open(t.Context(), url, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	locks := pawl.New(backend)
+	defer locks.Close()
+
+	lease, err := locks.With(pawl.Options{MinHold: time.Hour}).Election("x").Campaign(t.Context(), "web-1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := lease.Unlock(); err != nil {
+		t.Fatal(err)
+	}
+	onURL(t, url).wantDataWarning(false)
+}
+
+func TestDoctorWarnsOfData(t *testing.T) {
+	t.Parallel()
+	server := redistest.Start(t)
+	server.Do("SET", "x", "100")
+
+	report := onURL(t, server.URL+"?layout=plain").expect(0, "", "doctor")
+	if !strings.Contains(report, "pawl unlock; first check that its key is not an application's data") {
+		t.Errorf("the doctor says:\n%s", report)
+	}
 }
 
 func TestTopWarnsOfData(t *testing.T) {

@@ -220,6 +220,7 @@ func examineLeftovers(ctx context.Context, l *checkup.List, i driver.Inspector) 
 	if len(left) > maxShown {
 		names += ", …"
 	}
-	l.Warn("leftovers", "find the holder with pawl inspect, and force-release a dead one with pawl unlock",
+	l.Warn("leftovers", "find the holder with pawl inspect, and force-release a dead one with pawl unlock; "+
+		"first check that its key is not an application's data",
 		"%d of %d locks have no TTL, and stay held if their holder dies: %s", len(left), n, names)
 }
