@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -62,23 +63,28 @@ func TestSwitchToWALIsAnnouncedOnce(t *testing.T) {
 }
 
 // keepLocking acquires and releases a lock in a database until the test ends. It stands for the renewals during the
-// backup of a much larger database.
-func keepLocking(t *testing.T, file string) {
+// backup of a much larger database. It returns the count of its acquisitions.
+func keepLocking(t *testing.T, file string) *atomic.Int64 {
 	backend, err := sqllock.Open(t.Context(), "sqlite://"+file, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	locks := pawl.New(backend)
 
+	var acquisitions atomic.Int64
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		defer locks.Close()
 		for t.Context().Err() == nil {
-			locks.Mutex("busy").Do(t.Context(), func(context.Context) error { return nil })
+			locks.Mutex("busy").Do(t.Context(), func(context.Context) error {
+				acquisitions.Add(1)
+				return nil
+			})
 			time.Sleep(5 * time.Millisecond)
 		}
 	})
 	t.Cleanup(wg.Wait)
+	return &acquisitions
 }
 
 // The command of docs/sql.md ends while locks keep writing, and its copy has the rows that a plain copy lacks.
@@ -98,8 +104,11 @@ func TestBackupUnderALock(t *testing.T) {
 		t.Errorf("a plain copy has %s orders: is the manual still true?", got)
 	}
 
-	keepLocking(t, s.path("app.db"))
+	acquisitions := keepLocking(t, s.path("app.db"))
 	s.startCommand(exec.Command("sh", "-c", "exec "+strings.ReplaceAll(command, "/srv", s.dir))).wantCode(0)
+	if acquisitions.Load() == 0 {
+		t.Error("no lock has written during the backup")
+	}
 	if got := s.sqlite("backup.db", "SELECT count(*) FROM orders; PRAGMA integrity_check"); got != "100\nok" {
 		t.Errorf("VIOLATION: the backup has %q, want 100 orders and no damage", got)
 	}
