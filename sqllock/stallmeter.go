@@ -25,7 +25,7 @@ type stallMeter struct {
 
 // measure returns the stall of the call, which has waited for this long. Suppose that it has waited for 900 ms, that the
 // driver has got its last connection 700 ms ago, and that the full pool has last served somebody 200 ms ago. Then the stall
-// is 700 ms for the driver, and 200 ms for the pool.
+// is 700 ms for the driver, and 200 ms for the pool, unless a new connection is on its way.
 func (m *stallMeter) measure(waited time.Duration) stall {
 	d := m.driver
 	limit, inUse, _ := d.poolStats()
