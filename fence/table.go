@@ -38,8 +38,8 @@ type Table struct {
 
 	// Name is "table" or "schema.table", of letters, digits and underscores. Default: "pawl_fence".
 	//
-	// Name the schema (on MySQL, the database) if the writers of a resource differ in theirs, as after USE or with
-	// another search_path. Otherwise each schema has its own high-water marks, and a stale holder can be admitted.
+	// Name the schema (on MySQL, the database) if the writers of a resource can be in different ones, as after USE or
+	// with another search_path. Otherwise each schema has its own high-water marks, and a stale holder can be admitted.
 	Name string
 
 	// Idle is how long a function under Do may go without sending a statement. After that the server ends its

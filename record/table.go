@@ -19,8 +19,8 @@ type Table struct {
 
 	// Name is "table" or "schema.table", of letters, digits and underscores. Default: "pawl_once".
 	//
-	// Name the schema (on MySQL, the database) if the callers of a key differ in theirs, as after USE or with another
-	// search_path. Otherwise each schema has its own records, and the work can run once in each.
+	// Name the schema (on MySQL, the database) if the callers of a key can be in different ones, as after USE or with
+	// another search_path. Otherwise each schema has its own records, and the work can run once in each.
 	Name string
 
 	Isolation sql.IsolationLevel // of the transactions. Default: the database's

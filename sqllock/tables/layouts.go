@@ -24,8 +24,8 @@ type Plain struct {
 	// Table is the name of the table, as the database has it; "schema.table" names a schema too. Default:
 	// distributed_lock.
 	//
-	// Name the schema (on MySQL, the database) here and in Tokens if the connections differ in theirs, as after USE or
-	// with another search_path. Otherwise a lock can have a holder in each schema.
+	// Name the schema (on MySQL, the database) here and in Tokens if connections can be in different ones, as after
+	// USE or with another search_path. Otherwise a lock can have a holder in each schema.
 	Table string
 
 	// The names of its columns. Default: lock_key, lock_value, expire_time.
@@ -93,8 +93,8 @@ func (o Plain) layout(dialect sqltx.Dialect) layout {
 type ShedLock struct {
 	// Table is the name of the table, as the database has it; "schema.table" names a schema too. Default: shedlock.
 	//
-	// Name the schema (on MySQL, the database) here and in Tokens if the connections differ in theirs, as after USE or
-	// with another search_path. Otherwise a lock can have a holder in each schema.
+	// Name the schema (on MySQL, the database) here and in Tokens if connections can be in different ones, as after
+	// USE or with another search_path. Otherwise a lock can have a holder in each schema.
 	Table string
 
 	// The names of its columns, where they are not ShedLock's own.
