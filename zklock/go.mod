@@ -4,7 +4,7 @@ go 1.26
 
 require (
 	github.com/go-zookeeper/zk v1.0.4
-	github.com/pawl-lock/pawl v0.0.0-20270104054852-0dbf3cf61741
+	github.com/pawl-lock/pawl v0.0.0-20270104104057-d54e9ded36d3
 )
 
 replace github.com/pawl-lock/pawl => ..
