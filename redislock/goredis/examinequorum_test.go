@@ -107,14 +107,14 @@ func TestExamineDurableQuorum(t *testing.T) {
 	asWorker.want(t, cannotTell)
 	asAdmin.want(t, independent)
 
-	for _, c := range []struct{ fault, remedy string }{
-		{"appendfsync everysec", "appendfsync always"},
-		{"no-appendfsync-on-rewrite yes", "no-appendfsync-on-rewrite no"},
-		{"appendonly no", "appendonly yes"},
+	for _, c := range []struct{ fault, remedy, says string }{
+		{"appendfsync everysec", "appendfsync always", "appendfsync always.* -> change these settings"},
+		{"no-appendfsync-on-rewrite yes", "no-appendfsync-on-rewrite no", "no-appendfsync-on-rewrite no.* -> change these settings"},
+		{"appendonly no", "appendonly yes", "append-only file.* -> change these settings.*CONFIG SET appendonly yes"},
 	} {
 		configure(s[1], c.fault)
 		asWorker.want(t, cannotTell)
-		asAdmin.want(t, "warning quorum: .*member 2 does not sync.*"+c.remedy+".* -> change these settings")
+		asAdmin.want(t, "warning quorum: .*member 2 does not sync.*"+c.says)
 
 		configure(s[1], c.remedy)
 		asAdmin.want(t, independent)
