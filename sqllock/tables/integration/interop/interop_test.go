@@ -71,6 +71,30 @@ func TestShedLock(t *testing.T) {
 	})
 }
 
+// The manual's change of the columns keeps a hold, and lets both sides share locks in the hour that the
+// server's zone skips.
+func TestShedLockInTheSkippedHour(t *testing.T) {
+	db := rowtest.StartInSkippedHour(t)
+	db.Exec(t, schemas[db.Dialect])
+	p := startPeer(t, db, "database", "America/New_York")
+	locks := pawl.New(rowtest.Open(t, db.URL, tables.ShedLock{}))
+	defer locks.Close()
+
+	// This hold began before that hour, and ends after it.
+	db.Exec(t, "INSERT INTO shedlock VALUES ('held', UTC_TIMESTAMP(3) + INTERVAL 55 MINUTE, "+
+		"UTC_TIMESTAMP(3) - INTERVAL 1 HOUR, 'vm')")
+	db.Exec(t, rowtest.SkippedHourRemedy(t))
+
+	if p.Bool("lock held 60000 0") {
+		t.Error("VIOLATION: after the change, ShedLock acquired a held lock")
+	}
+	if _, err := locks.Mutex("held").TryLock(t.Context()); !errors.Is(err, pawl.ErrHeld) {
+		t.Errorf("%safter the change, a held lock: %v", testkit.ViolationIf(err == nil), err)
+	}
+
+	testSharedTable(t, db, p, tables.New(db.DB, db.Dialect, tables.ShedLock{}), "database")
+}
+
 func testSharedTable(t *testing.T, db rowtest.Database, p *testkit.Peer, d *tables.Driver, prefix string) {
 	ctx := t.Context()
 	defer d.Close()

@@ -1,0 +1,35 @@
+package rowtest
+
+import (
+	"os"
+	"regexp"
+	"testing"
+	"time"
+
+	"github.com/pawl-lock/pawl/fence/sqltx"
+	"github.com/pawl-lock/pawl/sqllock/sqltest"
+)
+
+// StartInSkippedHour starts a MariaDB in Europe/Berlin, at a time in UTC that is no valid local time there: the clocks of
+// that zone went from 02:00 to 03:00 on that day. The test cannot be parallel.
+func StartInSkippedHour(t *testing.T) Database {
+	t.Helper()
+	t.Setenv("TZ", "Europe/Berlin")
+	s := sqltest.StartMariaDBAhead(t, time.Until(time.Date(2026, time.March, 29, 2, 10, 0, 0, time.UTC)))
+	return Database{Name: "MariaDB", Dialect: sqltx.MySQL, URL: s.URL, DB: s.DB(), Server: s}
+}
+
+// SkippedHourRemedy returns the statement with which the manual changes the columns of ShedLock's table. The caller is a
+// package in sqllock/tables/integration.
+func SkippedHourRemedy(t *testing.T) string {
+	t.Helper()
+	page, err := os.ReadFile("../../../../docs/internals/rare-cases.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	statement := regexp.MustCompile(`ALTER TABLE shedlock [^;]*`).Find(page)
+	if statement == nil {
+		t.Fatal("the manual has no statement that changes ShedLock's table")
+	}
+	return string(statement)
+}
