@@ -5,6 +5,7 @@ package filelock_test
 import (
 	"errors"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/filelock"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 // A directory is for those who may write to it, and is refused if they are more than one user, unless root wants it so.
@@ -251,5 +253,34 @@ func TestReadOnly(t *testing.T) {
 	reader.Close()
 	if after := files(t, dir, "*"); !slices.Equal(before, after) {
 		t.Errorf("the files changed from %q to %q", before, after)
+	}
+}
+
+// A copy with hard links stops the locks. Its error must not advise deleting a lock's own file, which frees the lock.
+func TestCopyWithHardLinks(t *testing.T) {
+	dir := t.TempDir()
+	holder, other := open(t, dir), open(t, dir)
+	defer holder.Close()
+	defer other.Close()
+	h := hold(t, holder, "report")
+
+	duplicate := filepath.Join(t.TempDir(), "copy")
+	if out, err := exec.Command("cp", "-al", dir, duplicate).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	for _, err := range []error{try(other, "report", "b:1"), holder.Renew(t.Context(), []driver.Hold{h})[0]} {
+		if err == nil || !strings.Contains(err.Error(), "delete the copy") || strings.Contains(err.Error(), "delete it") {
+			t.Errorf("beside the copy: %v, want the advice to delete the copy", err)
+		}
+	}
+
+	if err := os.RemoveAll(duplicate); err != nil {
+		t.Fatal(err)
+	}
+	if err := holder.Renew(t.Context(), []driver.Hold{h})[0]; err != nil {
+		t.Errorf("a renewal after the remedy: %v", err)
+	}
+	if err := try(other, "report", "b:2"); !errors.Is(err, driver.ErrHeld) {
+		t.Errorf("%sa held lock after the remedy: %v", testkit.ViolationIf(err == nil), err)
 	}
 }
