@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -153,5 +154,34 @@ func TestExamineNamesSchemasAndRowSecurity(t *testing.T) {
 	s.examineAs(t, "app").want(t, "row security", driver.Fine, "in the tables pawl_lock. ")
 	if f, ok := examine(t, owner)["row security"]; ok {
 		t.Errorf("for the owner, who is exempt: %+v", f)
+	}
+}
+
+// Row-level security is what keeps Supabase's public role away from the tables, so the remedy must not turn it off.
+func TestRemedyForRowSecurityAdmitsOnlyItsUser(t *testing.T) {
+	t.Parallel()
+	s := postgres(t)
+	s.open(t)
+	for _, user := range []string{"app", "anon"} {
+		s.exec(t, fmt.Sprintf("CREATE USER %s PASSWORD '%s'; GRANT ALL ON ALL TABLES IN SCHEMA public TO %[1]s", user, s.secrets()[0]))
+	}
+	all := []string{"pawl_lock", "pawl_lock_process", "pawl_lock_state"}
+	for _, table := range all {
+		s.exec(t, "ALTER TABLE "+table+" ENABLE ROW LEVEL SECURITY")
+	}
+
+	advice := s.examineAs(t, "app")["row security"].Why
+	policy := regexp.MustCompile(`CREATE POLICY .*\)`).FindString(advice)
+	if policy == "" || strings.Contains(advice, "then disable") {
+		t.Fatalf("the advice is %q", advice)
+	}
+	for _, table := range all {
+		s.exec(t, strings.NewReplacer("TABLE_NAME", table, "USER_NAME", "app").Replace(policy))
+	}
+
+	mustAcquire(t, s.as("app").open(t), "held", time.Minute)
+	s.as("anon").exec(t, "DELETE FROM pawl_lock")
+	if err := try(t, s.as("app").open(t), "held"); !errors.Is(err, driver.ErrHeld) {
+		t.Errorf("%safter a DELETE of the public role: %v", testkit.ViolationIf(err == nil), err)
 	}
 }
