@@ -26,6 +26,7 @@ var releases = []*release{
 	{commit: "b3d843c8", peerAPI: []string{"api_97822b1.go", "api_b907bf7.go", "api_e5246f07.go", "api_924b26fb.go"}},
 	{commit: "c80c28bd", peerAPI: []string{"api_97822b1.go", "api_b907bf7.go", "api_e5246f07.go", "api_924b26fb.go"}},
 	{commit: "8db264c2", peerAPI: []string{"api_97822b1.go", "api_b907bf7.go", "api_e5246f07.go", "api_924b26fb.go"}},
+	{commit: "8b630340", peerAPI: []string{"api_97822b1.go", "api_b907bf7.go", "api_e5246f07.go", "api_924b26fb.go"}},
 }
 
 type release struct {
