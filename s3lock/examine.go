@@ -34,7 +34,7 @@ func (d *Driver) Examine(ctx context.Context, _ time.Duration) []driver.Finding 
 	case errors.Is(err, errors.ErrUnsupported):
 		l.Warn("conditional deletes", "upgrade the server, or use a bounded set of names", "%v", err)
 	case errors.Is(err, driver.ErrDenied):
-		l.Warn("conditional deletes", "allow s3:DeleteObject", "unused records are not deleted: %v", err)
+		l.Warn("conditional deletes", "allow s3:DeleteObject under the path", "unused records are not deleted: %v", err)
 	case err != nil:
 		l.Warn("conditional deletes", "run the check again", "cannot be checked: %v", err)
 	default:
@@ -59,7 +59,8 @@ func (s *store) examineVersioning(ctx context.Context, l *checkup.List) {
 	if err != nil {
 		l.NotChecked("versioning", err)
 	} else if versioned {
-		l.Warn("versioning", "add a lifecycle rule that expires noncurrent versions and delete markers under the path",
+		l.Warn("versioning", "add a lifecycle rule that expires noncurrent versions and delete markers under the path only; "+
+			"put-bucket-lifecycle-configuration replaces all rules, so include the bucket's others",
 			"the bucket is versioned: every acquisition, renewal and release leaves a version")
 	}
 }

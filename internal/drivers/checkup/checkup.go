@@ -86,7 +86,8 @@ func (l *List) Clock(server, before, after time.Time) {
 	if off < 0 {
 		side = "behind"
 	}
-	l.Warn("clock", "synchronize both clocks (chrony, systemd-timesyncd)",
+	l.Warn("clock", "synchronize both clocks (chrony, systemd-timesyncd); "+
+		"if the server's clock must jump forward, first stop the holders, whose locks would end early",
 		"the server's clock is %v %s this machine's: locks do not depend on it, but schedules use this machine's, "+
 			"and log timestamps will disagree", off.Abs().Round(time.Millisecond), side)
 }
