@@ -21,7 +21,8 @@ import (
 
 var _ driver.ResultStore = (*Driver)(nil)
 
-// Result returns the stored result of a Once, or driver.ErrNotHeld. The remaining time is that of its etcd lease.
+// Result returns the stored result of a Once, or driver.ErrNotHeld. The remaining time is that of its etcd lease,
+// and negative for a key without one.
 func (d *Driver) Result(ctx context.Context, name string) (driver.Result, error) {
 	if err := cmp.Or(d.life.Ready(ctx), driver.CheckName(name)); err != nil {
 		return driver.Result{}, err
@@ -35,12 +36,18 @@ func (d *Driver) Result(ctx context.Context, name string) (driver.Result, error)
 	if q.result == nil {
 		return driver.Result{}, driver.ErrNotHeld
 	}
+
+	r := driver.Result{Name: name, Value: q.result.value, Remaining: -1, Version: q.result.version()}
+	if q.result.leaseID == 0 {
+		return r, nil
+	}
+
 	remaining, _, err := d.leases.timeToLive(ctx, q.result.leaseID)
 	if err != nil {
 		return driver.Result{}, err
 	}
-	return driver.Result{Name: name, Value: q.result.value, Remaining: max(remaining, time.Millisecond),
-		Version: q.result.version()}, nil
+	r.Remaining = max(remaining, time.Millisecond)
+	return r, nil
 }
 
 // version identifies one write of a key.
@@ -94,8 +101,8 @@ func (d *Driver) readKeys(ctx context.Context, from, end string) ([]*mvccpb.KeyV
 	return resp.Responses[0].GetResponseRange().GetKvs(), nil
 }
 
-// DeleteResult deletes the key of r if it is unchanged, and then revokes its lease. Otherwise it returns
-// driver.ErrNotHeld.
+// DeleteResult deletes the key of r if it is unchanged, and then revokes its lease if pawl granted that. Otherwise it
+// returns driver.ErrNotHeld.
 func (d *Driver) DeleteResult(ctx context.Context, r driver.Result) error {
 	if err := cmp.Or(d.life.Ready(ctx), driver.CheckName(r.Name)); err != nil {
 		return err
@@ -120,9 +127,10 @@ func (d *Driver) DeleteResult(ctx context.Context, r driver.Result) error {
 	return nil
 }
 
-// revokeLeaseOf revokes the lease of a result that is gone. In every stored format that lease has no other key.
+// revokeLeaseOf revokes the lease of a result that is gone. In every stored format that lease has no other key. It keeps
+// the lease of an application's key that passes for a result, since a revocation deletes all keys of a lease.
 func (d *Driver) revokeLeaseOf(ctx context.Context, result *entry) {
-	if result.leaseID != 0 {
+	if result.isOwnResult() {
 		d.revokeUnused(ctx, &lease{id: result.leaseID, ttl: time.Hour}) // The TTL only limits the retries.
 	}
 }
@@ -135,7 +143,7 @@ func (d *Driver) revokeUnused(ctx context.Context, l *lease) {
 }
 
 // PutResult stores value as the result of name, unless the stored result is greater. The result gets a new lease, and
-// that of the old one is revoked.
+// that of the old one is revoked if pawl granted it.
 func (d *Driver) PutResult(ctx context.Context, name string, value []byte, keep time.Duration) error {
 	if err := cmp.Or(d.life.Ready(ctx), driverkit.CheckPut(name, keep)); err != nil {
 		return err
