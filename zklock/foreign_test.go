@@ -89,6 +89,21 @@ func TestUnrelatedNodes(t *testing.T) {
 	acquire(t, d, request(driver.Exclusive, name, time.Minute))
 }
 
+func TestPersistentNodeNeverExpires(t *testing.T) {
+	t.Parallel()
+	conn, d := connect(t, server.Addr, time.Minute), open(t, url(server.Addr), nil)
+	data, lock := fresh(), fresh()
+	makePersistent(t, conn, "/locks", "/locks/"+data, "/locks/"+data+"/block-0000000001")
+	acquire(t, d, request(driver.Exclusive, lock, time.Minute))
+
+	for name, want := range map[string]time.Duration{data: -1, lock: 0} {
+		r, err := d.Inspect(t.Context(), name)
+		if err != nil || len(r.Holds) != 1 || r.Holds[0].Remaining != want {
+			t.Errorf("got %+v, %v, want one hold with the remaining time %v", r, err, want)
+		}
+	}
+}
+
 // A node of pawl's that this version does not understand is never passed over.
 func TestUnknownNodesCountAsHeld(t *testing.T) {
 	t.Parallel()
