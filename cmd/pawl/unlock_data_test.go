@@ -8,10 +8,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/go-zookeeper/zk"
+
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/etcdlock"
 	"github.com/pawl-lock/pawl/etcdlock/etcdtest"
 	"github.com/pawl-lock/pawl/redislock/redistest"
+	"github.com/pawl-lock/pawl/zklock/zktest"
 )
 
 // This file tests the warning before a force-release that may delete an application's data. test/admin has the web UI.
@@ -87,6 +90,10 @@ func TestUnlockWarnsOfDataOnRedis(t *testing.T) {
 	}
 }
 
+// grantLease begins a shell script whose arguments are the command etcdctl. It sets the variable lease to the ID of a
+// new lease, without leading zeros, as keys have it.
+const grantLease = `lease=$("$@" lease grant 600 | cut -d ' ' -f 2 | sed 's/^0*//'); `
+
 func TestUnlockWarnsOfDataOnEtcd(t *testing.T) {
 	t.Parallel()
 	addr := etcdtest.Start(t, etcdtest.Options{}).Members[0].Addr
@@ -97,15 +104,69 @@ func TestUnlockWarnsOfDataOnEtcd(t *testing.T) {
 	s := onURL(t, "etcd://"+addr+"/app")
 
 	for _, write := range []string{
-		`lease=$("$@" lease grant 600 | cut -d ' ' -f 2); "$@" put --lease "$lease" app/x/17 10.0.0.7:8080`,
+		grantLease + `"$@" put --lease "$lease" app/x/17 10.0.0.7:8080`,
 		`"$@" put app/x/17/owner alice`,
 		`"$@" put app/x/17 '{"id":"17","label":"rush"}'`,
+		grantLease + `"$@" put --lease "$lease" app/x/42/owner alice`,
+		grantLease + `"$@" put --lease "$lease" app/x/42/running true`,
+		grantLease + `"$@" put --lease "$lease" "app/x/$lease/leader" web-1`,
+		grantLease + `"$@" put --lease "$lease" app/x/17 '{"id":"17","label":"rush"}'`,
 	} {
 		s.startCommand(exec.Command("sh", "-ec", write, "sh", etcdctl, "--endpoints", addr)).wantCode(0)
 		s.wantDataWarning(true)
 
 		s.runProposedUnlock()
 		s.expect(1, "", "inspect", "x")
+	}
+}
+
+func TestUnlockWarnsOfDataOnZooKeeper(t *testing.T) {
+	t.Parallel()
+	addr := zktest.Start(t, zktest.Config{}).Addr
+	conn, _, err := zk.Connect([]string{addr}, time.Minute, zk.WithLogInfo(false))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+
+	create := func(path string, flags int32) string {
+		created, err := conn.Create(path, []byte("10.0.0.7"), flags, zk.WorldACL(zk.PermAll))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return created
+	}
+	create("/app", zk.FlagPersistent)
+	create("/app/x", zk.FlagPersistent)
+	s := onURL(t, "zk://"+addr+"/app")
+
+	const protected = "_c_0f1e2d3c-4b5a-4678-9abc-def012345678-" // by Curator's withProtection
+	for _, c := range []struct {
+		node   string
+		flags  int32
+		isData bool
+	}{
+		{"block-0000000001", zk.FlagPersistent, true},
+		{"block-", zk.FlagEphemeralSequential, true},
+		{"latch-", zk.FlagSequence, true},
+		{protected + "member-", zk.FlagEphemeralSequential, true},
+		{protected + "web-1", zk.FlagEphemeral, true},
+
+		// The locks of Curator, of kazoo, and of ZooKeeper's recipe.
+		{protected + "lock-", zk.FlagEphemeralSequential, false},
+		{protected + "latch-", zk.FlagEphemeralSequential, false},
+		{protected + "__READ__", zk.FlagEphemeralSequential, false},
+		{protected + "__WRIT__", zk.FlagEphemeralSequential, false},
+		{"0123456789abcdef0123456789abcdef__lock__", zk.FlagEphemeralSequential, false},
+		{"0123456789abcdef0123456789abcdef__rlock__", zk.FlagEphemeralSequential, false},
+		{"lock-", zk.FlagEphemeralSequential, false},
+	} {
+		path := create("/app/x/"+c.node, c.flags)
+		s.wantDataWarning(c.isData)
+
+		if err := conn.Delete(path, -1); err != nil {
+			t.Fatal(err)
+		}
 	}
 }
 
@@ -176,6 +237,25 @@ func TestTopWarnsOfData(t *testing.T) {
 
 	c := onURL(t, server.URL+"?layout=plain").on("pawl", "top")
 	c.await("never expires")
+	c.keys("\r")
+	c.await("holder  ")
+	c.keys("b")
+	c.await(dataWarning)
+}
+
+func TestTopWarnsOfDataOnEtcd(t *testing.T) {
+	t.Parallel()
+	addr := etcdtest.Start(t, etcdtest.Options{}).Members[0].Addr
+	etcdctl, err := etcdtest.Etcdctl()
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := onURL(t, "etcd://"+addr+"/app")
+	const write = grantLease + `"$@" put --lease "$lease" app/jobs/42/owner alice`
+	s.startCommand(exec.Command("sh", "-ec", write, "sh", etcdctl, "--endpoints", addr)).wantCode(0)
+
+	c := s.on("pawl", "top")
+	c.await("jobs")
 	c.keys("\r")
 	c.await("holder  ")
 	c.keys("b")

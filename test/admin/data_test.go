@@ -7,14 +7,22 @@ import (
 	"net/url"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/go-zookeeper/zk"
+	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/admin"
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/etcdlock"
+	"github.com/pawl-lock/pawl/etcdlock/etcdtest"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/redislock/plain"
 	"github.com/pawl-lock/pawl/redislock/redistest"
 	"github.com/pawl-lock/pawl/redlock"
+	"github.com/pawl-lock/pawl/zklock"
+	"github.com/pawl-lock/pawl/zklock/zktest"
 )
 
 // withCounter returns a driver for plain keys on a server of its own, which has the application's key "stock".
@@ -28,16 +36,54 @@ func withCounter(t *testing.T) driver.Driver {
 	return d
 }
 
+// withLeasedKey returns a driver for an etcd of its own, which has an application's key below "stock".
+func withLeasedKey(t *testing.T) driver.Driver {
+	client := etcdtest.Start(t, etcdtest.Options{}).Client()
+	lease, err := client.Grant(t.Context(), 600)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := client.Put(t.Context(), "app/stock/42/owner", "alice", clientv3.WithLease(lease.ID)); err != nil {
+		t.Fatal(err)
+	}
+	return etcdlock.New(client, &etcdlock.Options{Prefix: "app/"})
+}
+
+// withPersistentNode returns a driver for a ZooKeeper of its own, which has an application's node below "stock".
+func withPersistentNode(t *testing.T) driver.Driver {
+	addr := zktest.Start(t, zktest.Config{}).Addr
+	conn, _, err := zk.Connect([]string{addr}, time.Minute, zk.WithLogInfo(false))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+
+	for _, path := range []string{"/app", "/app/stock", "/app/stock/block-0000000001"} {
+		if _, err := conn.Create(path, []byte("100"), zk.FlagPersistent, zk.WorldACL(zk.PermAll)); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	d, err := zklock.Open(t.Context(), "zk://"+addr+"/app", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return d
+}
+
 func TestForceReleaseWarnsOfData(t *testing.T) {
 	t.Parallel()
 	t.Run("redis", func(t *testing.T) { checkDataWarning(t, withCounter(t)) })
+	t.Run("etcd", func(t *testing.T) { checkDataWarning(t, withLeasedKey(t)) })
+	t.Run("zookeeper", func(t *testing.T) { checkDataWarning(t, withPersistentNode(t)) })
 	t.Run("redlock", func(t *testing.T) {
 		members := []driver.Driver{withCounter(t), withCounter(t), withCounter(t)}
 		checkDataWarning(t, redlock.New(members, &redlock.Options{Durable: true})) // New members then vote at once.
 	})
 }
 
-// checkDataWarning looks for the warning in the dialog and beside the command, for a counter and for a hold of pawl.
+// checkDataWarning looks for the warning in the dialog and beside the command, for the data "stock" and for a
+// hold of pawl.
 func checkDataWarning(t *testing.T, d driver.Driver) {
 	locks := pawl.New(d)
 	defer locks.Close()

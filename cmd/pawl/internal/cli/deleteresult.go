@@ -27,6 +27,9 @@ function again. That repeats the function's effects.
 pawl shows the result and asks for confirmation. A script passes --id, so that it
 cannot delete a later result. A Once that is running is never affected.
 
+On etcd, an application's key such as NAME/17/year counts as a result. pawl warns
+of that unless you pass --id.
+
 A schedule keeps its ticks as results, named JOB@TIME. Deleting one needs --tick,
 because a node may then run that tick again. It starts no run: to repeat a tick,
 use 'pawl job --rerun'.
@@ -116,7 +119,11 @@ func confirmDeletion(t target, i pawl.Info, in io.Reader, out io.Writer) error {
 	if !isTerminal(in) {
 		return proposeDeletion(t, i, exitUsage)
 	}
+
 	show(out, i, t.String())
+	if watch.ResultMayBeData(*i.Result) {
+		fmt.Fprintf(out, "\n%s", watch.ResultDataWarning)
+	}
 	if !confirm(in, out, "The next caller will run the function again. Delete the result?") {
 		return &failure{code: exitConflict, text: fmt.Sprintf("%q: not deleted", i.Name)}
 	}
@@ -134,6 +141,10 @@ func proposeDeletion(t target, i pawl.Info, code int) *failure {
 		what = "the record of a schedule's tick"
 		purpose = "'pawl job --rerun' repeats a tick. To delete only the record"
 		flags += " --tick"
+	}
+
+	if watch.ResultMayBeData(*i.Result) {
+		purpose = watch.ResultDataWarning + " " + purpose
 	}
 	return &failure{code: code,
 		text: fmt.Sprintf("%q is %s. %s, run%s:", i.Name, what, purpose, passwordNote(t)),
