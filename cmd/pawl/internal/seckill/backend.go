@@ -57,7 +57,7 @@ func openBackend(ctx context.Context, raw, prefix string, db *shopDB) (driver.Dr
 	if db.dialect == fence.PostgreSQL {
 		kind = sqllock.PostgreSQL
 	}
-	d := sqllock.New(db.write, kind, &sqllock.Options{Table: db.tables + "lock", Prefix: prefix})
+	d := sqllock.New(db.write, kind, &sqllock.Options{Table: db.lockTable(), Prefix: prefix})
 	if err := d.CreateSchema(ctx); err != nil {
 		d.Close()
 		return nil, err
@@ -98,6 +98,10 @@ func (r *run) openServer(ctx context.Context, stderr io.Writer) (cleanup func(),
 	if err := db.create(forwrite.Context(within)); err != nil {
 		cleanup()
 		return nil, err
+	}
+
+	if db.unlogged && !r.Quiet {
+		fmt.Fprintln(stderr, "seckill: "+unloggedNote)
 	}
 	r.server = db
 	return cleanup, nil

@@ -44,7 +44,8 @@ strategies that pause a process are left out.
 
 With a postgres:// or mysql:// backend, stock, orders, high-water marks and locks are in tables of that
 database, named pawl_seckill_ID_…, with a random ID. They are dropped at the end and at Ctrl-C, and
-no other table is touched. With every other backend only the locks are there.
+no other table is touched. They are unlogged if PostgreSQL would otherwise publish them for logical
+replication. With every other backend only the locks are there.
 
 Strategies:
 ` + strategyList() + `
@@ -265,10 +266,13 @@ func (r *run) kind() string {
 
 // where says in which kinds of backend the locks and the stock are.
 func (r *run) where() string {
-	if r.server != nil {
-		return "locks and stock in " + r.kind()
+	switch {
+	case r.server == nil:
+		return "locks in " + r.kind()
+	case r.server.unlogged:
+		return "locks and stock in unlogged tables of " + r.kind()
 	}
-	return "locks in " + r.kind()
+	return "locks and stock in " + r.kind()
 }
 
 func newID() string {

@@ -36,6 +36,7 @@ type shopDB struct {
 	tables      string
 	fence       fence.Table
 	sql         map[string]string // the statements, rewritten for the dialect
+	unlogged    bool              // create has made the tables unlogged: see publication.go
 }
 
 // One item is on sale. Its stock is in the part whole, unless the strategy splits it.
@@ -131,6 +132,9 @@ var (
 	lockTables = []string{"lock", "lock_process", "lock_state", "setnx"}
 )
 
+// lockTable returns the name of the table of pawl's locks, with which those of its other two tables begin.
+func (d *shopDB) lockTable() string { return d.tables + "lock" }
+
 // create creates the tables. Orders have no unique index on the buyer: the strategy has to prevent duplicates.
 func (d *shopDB) create(ctx context.Context) error {
 	guard, err := d.fence.CreateTable()
@@ -153,6 +157,20 @@ func (d *shopDB) create(ctx context.Context) error {
 		guard,
 		"CREATE TABLE {}setnx (k " + key + " PRIMARY KEY, until BIGINT NOT NULL)" + engine,
 	}
+
+	if d.dialect == fence.PostgreSQL {
+		d.unlogged, err = d.mayPublishNewTables(ctx)
+		if err != nil {
+			return fmt.Errorf("make the shop's tables: %w", explainDenied(err))
+		}
+	}
+	if d.unlogged {
+		all, err = d.asUnlogged(all)
+		if err != nil {
+			return err
+		}
+	}
+
 	for _, q := range all {
 		if _, err := d.write.ExecContext(ctx, d.rewrite(q)); err != nil {
 			return fmt.Errorf("make the shop's tables: %w", explainDenied(err))
