@@ -48,6 +48,7 @@ var everywhere = []step{
 	{"pawl run -n deploy -- echo free", 0, "free"},
 	{`T=$(pawl acquire --ttl 1h steps) && ! pawl run -n steps -- true && pawl release $T && pawl release $T`, 75, "already ended"},
 	{"pawl doctor", 0, "round trip"},
+	{"pawl bench --case uncontended-1 --rounds 1", 0, "a record for each name stays"},
 }
 
 // refused returns the steps for a backend that refuses every lock: pawl run exits with code, and doctor names the cause.

@@ -55,7 +55,12 @@ func Command() *cobra.Command {
 		Long: `Measure locks over one or several backends, beside each other: each round runs in processes of
 its own, the rounds of all backends are interleaved, and the figures are medians with their spread.
 The backend's commands are read from its own counters. Load is closed: each goroutine locks again
-when it has unlocked. Keys begin with "bench:" and are left to their expiry if a round is cut off.
+when it has unlocked.
+
+The names of the locks begin with "bench:". If a round is cut off, its locks are left to expire.
+Unused rows of pawl's own tables, and records on Kubernetes and S3, stay until a program that locks
+there cleans them up. Rows of ShedLock's table and of a table of tokens, and semaphores in
+Redisson's layout, stay until you delete them.
 
 Cases:
 ` + caseList() + `
@@ -215,6 +220,7 @@ func (o *options) run(cmd *cobra.Command) (err error) {
 	}
 	ctx, stop := console.Interruptible(cmd.Context())
 	defer stop()
+	o.announce(ctx, p)
 	rs, cut := p.Run(ctx)
 	line.Clear()
 	if err := o.print(cmd.OutOrStdout(), html, rs); err != nil {
