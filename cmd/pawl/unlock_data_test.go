@@ -191,7 +191,8 @@ func TestUnlockDoesNotWarnOfALock(t *testing.T) {
 	t.Run("a minimum hold", func(t *testing.T) {
 		own, redisson := redistest.Start(t).URL, redistest.Start(t).URL+"?layout=redisson"
 		etcd := etcdtest.Start(t, etcdtest.Options{}).URL
-		for _, s := range []*sandbox{onFiles(t), onURL(t, own), onURL(t, redisson), onURL(t, etcd)} {
+		plain := redistest.Start(t).URL + "?layout=plain"
+		for _, s := range []*sandbox{onFiles(t), onURL(t, own), onURL(t, redisson), onURL(t, plain), onURL(t, etcd)} {
 			s.abandon()
 			s.wantDataWarning(false)
 		}

@@ -7,6 +7,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"iter"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -50,6 +51,9 @@ func kept(id string) string {
 	return valueKept + hex.EncodeToString(sum[:24])
 }
 
+// keptValue matches the results of kept.
+var keptValue = regexp.MustCompile(`^` + valueKept + `[0-9a-f]{48}$`)
+
 // owner returns the ID of the hold whose key holds that value.
 func owner(value string) string {
 	if rest, ok := strings.CutPrefix(value, valueOurs); ok && len(rest) == 48 {
@@ -80,6 +84,9 @@ func (d *Driver) Inspect(ctx context.Context, name string) (driver.Record, error
 	held := driver.HeldBy{Hold: h, Remaining: holds.Remaining(msg.At(1).Int())}
 	if !strings.HasPrefix(held.ID, valueForeign) {
 		held.Token = msg.At(2).Int()
+	}
+	if keptValue.MatchString(msg.At(0).String()) { // Its ID is like that of any other string.
+		held.Who.Label = "a minimum hold"
 	}
 	out.Holds = append(out.Holds, held)
 	return out, nil
