@@ -68,11 +68,8 @@ func (d *Driver) stepOn(ctx context.Context, what, file, name string, f func(*st
 			return err
 		})
 	}
-	if errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EROFS) {
-		err = fmt.Errorf("%w: %w", driver.ErrDenied, err)
-	}
 	if err != nil {
-		return fmt.Errorf("filelock: %s: %w: %w", what, driver.ErrNotDone, err)
+		return fmt.Errorf("filelock: %s: %w: %w", what, driver.ErrNotDone, markDenied(err))
 	}
 
 	if flush { // after unlocking, and before anybody is notified
