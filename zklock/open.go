@@ -30,7 +30,8 @@ import (
 // client's certificate, which ZooKeeper requires by default. The files are read again for each new connection.
 //
 // Open blocks until it has a session and has read the root. ctx bounds only Open; if it ends, the error says for each
-// server why it granted no session. No error contains the password.
+// server why it granted no session. It matches ErrDenied if a certificate is the reason for all of them. No error contains
+// the password.
 func Open(ctx context.Context, rawURL string, opts *Options) (*Driver, error) {
 	o := *cmp.Or(opts, &Options{})
 	servers, credentials, err := parseURL(rawURL, &o)

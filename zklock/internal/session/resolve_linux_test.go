@@ -2,6 +2,7 @@ package session
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"net"
 	"strings"
@@ -9,7 +10,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/internal/tests/certtest"
 )
 
 // listenOn listens on one port at all of ips, and returns the server's address under a name that only a test resolves.
@@ -132,5 +135,26 @@ func TestDiagnosisNeedsNoLookup(t *testing.T) {
 	err := tr.diagnose()
 	if strings.Contains(err.Error(), "lookup") {
 		t.Errorf("got %v, want the state of the server", err)
+	}
+}
+
+// The member behind another address may be starting.
+func TestNameIsDeniedOnlyIfEachAddressHasABadCertificate(t *testing.T) {
+	member := strings.Replace(listenOn(t, "127.0.0.1"), "ensemble.invalid", "127.0.0.1", 1)
+	_, port, _ := net.SplitHostPort(certtest.NewAuthority(t).Relay(member, "ensemble.invalid", time.Hour))
+	server := net.JoinHostPort("ensemble.invalid", port)
+
+	for _, ips := range [][]string{{"127.0.0.1"}, {"127.0.0.1", "127.0.0.2"}} {
+		for first := range ips {
+			tr := newTransport([]string{server}, func() *tls.Config { return new(tls.Config) }, time.Minute)
+			defer tr.cancel()
+			tr.lookup = func(context.Context, string) ([]string, error) { return ips, nil }
+			tr.hosts[server].next = first
+
+			tr.dial("tcp", server, time.Minute)
+			if err := tr.diagnose(); errors.Is(err, driver.ErrDenied) != (len(ips) == 1) {
+				t.Errorf("with the addresses %v: %v", ips, err)
+			}
+		}
 	}
 }

@@ -21,6 +21,8 @@ import (
 
 	"github.com/go-zookeeper/zk"
 
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/denial"
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/task"
 )
@@ -48,13 +50,19 @@ type transport struct {
 	behindSince time.Time   // when a server with an older zxid was first seen since the last handshake
 	current     *serverConn // the latest connection
 
-	dialed map[string]string // by server: the address at which its latest dial ended
+	dialed map[string]dialResult // by server: its latest dial
+}
+
+// dialResult is how the dial of a server has ended.
+type dialResult struct {
+	addr string // the last address that it tried
+	err  error  // nil if it has connected; a certificate error only if each address had one
 }
 
 func newTransport(servers []string, config func() *tls.Config, sessionTimeout time.Duration) *transport {
 	t := &transport{tls: config, handshakeTimeout: max(sessionTimeout/6, 500*time.Millisecond),
 		lookup: net.DefaultResolver.LookupHost, hosts: map[string]*host{}, servers: slices.Clone(servers),
-		dialed: map[string]string{}}
+		dialed: map[string]dialResult{}}
 	for _, addr := range servers {
 		t.hosts[addr] = newHost(addr)
 	}
@@ -140,17 +148,23 @@ func (t *transport) connectToNext(h *host, timeout time.Duration) (conn net.Conn
 	if err := h.resolve(t.ctx, t.lookup, resolveTimeout); err != nil {
 		return nil, err
 	}
-	var addr string
+
+	var result dialResult
 	for range h.ips {
-		addr = h.nextAddress()
-		conn, err = t.connect(t.ctx, h.addr, addr, timeout)
+		result.addr = h.nextAddress()
+		conn, err = t.connect(t.ctx, h.addr, result.addr, timeout)
 		if err == nil {
+			result.err = nil
 			break
 		}
+		if result.err == nil || !denial.IsCertificate(err) {
+			result.err = err
+		}
 	}
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.dialed[h.addr] = addr
+	t.dialed[h.addr] = result
 	return conn, err
 }
 
@@ -223,29 +237,48 @@ func (t *transport) status(ctx context.Context, server, addr string, timeout tim
 	return string(response), nil
 }
 
-// diagnose returns for each server why it grants no session.
+// diagnose returns for each server why it grants no session. The error matches driver.ErrDenied if a certificate is the
+// reason for all of them. Otherwise a server may yet grant one.
 func (t *transport) diagnose() error {
 	errs := make([]error, len(t.servers))
-	task.Each(t.servers, MaxInFlight, func(i int, addr string) {
+	refused := make([]bool, len(t.servers))
+	task.Each(t.servers, MaxInFlight, func(i int, server string) {
 		t.mu.Lock()
-		resolved := cmp.Or(t.dialed[addr], addr) // status has too little time for a slow resolver
+		dial := t.dialed[server]
 		t.mu.Unlock()
-		status, err := t.status(t.ctx, addr, resolved, statusTimeout)
-		switch {
-		case driverkit.IsAny(err, io.EOF, syscall.ECONNRESET, syscall.EPIPE):
-			err = errors.New("the server closed the connection without a response: " +
-				"this host may have reached its maxClientCnxns, or the port may require TLS")
-		case err != nil:
-		case strings.Contains(status, "Mode: read-only"):
-			err = errors.New("the server has lost its quorum and is read-only: locks need the majority")
-		case strings.Contains(status, "not currently serving"):
-			err = errors.New("the server runs but is not part of a quorum")
-		case status == "":
-			err = errors.New("the server accepted the connection but did not respond")
-		default:
-			err = errors.New("the server responds, but granted no session in time")
+
+		reason := dial.err // A dial has more time for the TLS handshake than a probe.
+		if !denial.IsCertificate(reason) {
+			reason = t.probe(server, cmp.Or(dial.addr, server)) // It has too little time for a slow resolver.
 		}
-		errs[i] = fmt.Errorf("%s: %w", addr, err)
+		errs[i] = fmt.Errorf("%s: %w", server, reason)
+		// In TLS 1.3, the dial succeeds before the server checks the client's certificate.
+		refused[i] = denial.IsCertificate(cmp.Or(dial.err, reason))
 	})
-	return errors.Join(errs...)
+
+	err := errors.Join(errs...)
+	if slices.Contains(refused, false) {
+		return err
+	}
+	return fmt.Errorf("%w: a TLS certificate was refused: check the certificates of the servers, and the URL's ca, cert "+
+		"and key or Options.TLS: %w", driver.ErrDenied, err)
+}
+
+// probe returns why a server grants no session at addr, judging by its status.
+func (t *transport) probe(server, addr string) error {
+	status, err := t.status(t.ctx, server, addr, statusTimeout)
+	switch {
+	case driverkit.IsAny(err, io.EOF, syscall.ECONNRESET, syscall.EPIPE):
+		return errors.New("the server closed the connection without a response: " +
+			"this host may have reached its maxClientCnxns, or the port may require TLS")
+	case err != nil:
+		return err
+	case strings.Contains(status, "Mode: read-only"):
+		return errors.New("the server has lost its quorum and is read-only: locks need the majority")
+	case strings.Contains(status, "not currently serving"):
+		return errors.New("the server runs but is not part of a quorum")
+	case status == "":
+		return errors.New("the server accepted the connection but did not respond")
+	}
+	return errors.New("the server responds, but granted no session in time")
 }
