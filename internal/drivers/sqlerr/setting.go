@@ -42,7 +42,7 @@ func rejection(err error) error {
 	switch {
 	case slices.Contains(postgresRejections, code.SQLState), slices.Contains(mysqlRejections, code.MySQL):
 		return found
-	case code.SQLState == pgBouncerError && isPgBouncerRejection(found.Error()):
+	case code.SQLState == PgBouncerError && isPgBouncerRejection(found.Error()):
 		return found
 	}
 	return nil
@@ -51,6 +51,10 @@ func rejection(err error) error {
 // attemptedHost matches the port and the host with which pgx begins the error of an attempt to connect, as in
 // "[::1]:5432 (localhost): dial error". pgx exports neither.
 var attemptedHost = regexp.MustCompile(`\d+ \([^)]*\): `)
+
+// AttemptedHost identifies the host and the port of one of pgx's attempts to connect, given its error. It returns "" for a
+// name that could not be resolved.
+func AttemptedHost(attempt error) string { return attemptedHost.FindString(attempt.Error()) }
 
 // allHostsReject reports whether each host that pgx has tried rejects a setting. Otherwise the primary may be down, while a
 // standby that lags lacks a role. One attempt is enough for a host: the others may have used TLS, or another of its addresses.
@@ -61,14 +65,14 @@ func allHostsReject(err error) bool {
 	}
 	rejects := make(map[string]bool) // The key is empty for a name that could not be resolved.
 	for _, attempt := range attempts.Unwrap() {
-		host := attemptedHost.FindString(attempt.Error())
+		host := AttemptedHost(attempt)
 		rejects[host] = rejects[host] || rejection(attempt) != nil
 	}
 	return !slices.Contains(slices.Collect(maps.Values(rejects)), false)
 }
 
-// pgBouncerError is the code of nearly all of PgBouncer's own errors, also of those when it is full or has no server.
-const pgBouncerError = "08P01"
+// PgBouncerError is the code of nearly all of PgBouncer's own errors, also of those when it is full or has no server.
+const PgBouncerError = "08P01"
 
 func isPgBouncerRejection(text string) bool {
 	return strings.Contains(text, "unsupported startup parameter") || strings.Contains(text, "invalid server parameter")

@@ -61,12 +61,18 @@ func sqlState(err error) (state string) {
 
 // Routine returns the function of PostgreSQL's source that has raised err, or "". It distinguishes errors that share a
 // code, and unlike their messages it is not translated.
-func Routine(err error) string {
+func Routine(err error) string { return postgresField(err, 'R', "Routine") }
+
+// Message returns the message of PostgreSQL in err without what the driver adds to it, or "".
+func Message(err error) string { return postgresField(err, 'M', "Message") }
+
+// postgresField returns a field of an error response, given its type in the wire protocol and its name in a driver's struct.
+func postgresField(err error, fieldType byte, name string) string {
 	if e, ok := errors.AsType[interface { // pgdriver
 		error
 		Field(byte) string
 	}](err); ok {
-		return e.Field('R')
+		return e.Field(fieldType)
 	}
 	e, _ := errors.AsType[interface { // pgx and lib/pq
 		error
@@ -76,7 +82,7 @@ func Routine(err error) string {
 	if v.Kind() != reflect.Struct {
 		return ""
 	}
-	if f, ok := v.Type().FieldByName("Routine"); ok && len(f.Index) == 1 && f.Type.Kind() == reflect.String {
+	if f, ok := v.Type().FieldByName(name); ok && len(f.Index) == 1 && f.Type.Kind() == reflect.String {
 		return v.Field(f.Index[0]).String()
 	}
 	return ""

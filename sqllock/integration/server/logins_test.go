@@ -1,12 +1,23 @@
 package server_test
 
 import (
+	"context"
+	"database/sql"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/sqllock"
+	"github.com/pawl-lock/pawl/sqllock/internal/logintest"
 )
+
+func TestLogins(t *testing.T) {
+	logintest.Run(t, logintest.Backend{
+		Open: func(ctx context.Context, url string) (driver.Driver, error) { return sqllock.Open(ctx, url, nil) },
+		New:  func(db *sql.DB, dialect sqllock.Dialect) logintest.Driver { return sqllock.New(db, dialect, nil) },
+	})
+}
 
 func TestDeniedWatchCausesFewLogins(t *testing.T) {
 	t.Parallel()
