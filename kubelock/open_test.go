@@ -16,6 +16,8 @@ import (
 	"testing"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/certtest"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 // podModel is a model of what a pod sees: its environment, the files of its service account, and an API server without
@@ -110,6 +112,16 @@ func wantOpenError(ctx context.Context, t *testing.T, url string, want error) {
 func TestOpenReportsARejectedToken(t *testing.T) {
 	newPodModel(t, http.StatusUnauthorized)
 	wantOpenError(t.Context(), t, "kubernetes://", driver.ErrDenied)
+}
+
+func TestOpenReportsAnUntrustedCertificate(t *testing.T) {
+	newPodModel(t, http.StatusOK)
+	other, _ := certtest.New(t)
+	if err := os.WriteFile(filepath.Join(serviceAccountDir, "ca.crt"), other, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	_, err := Open(t.Context(), "kubernetes://")
+	testkit.WantClass(t, "Open", err, driver.ErrDenied, "certificate authority")
 }
 
 func TestOpenReportsAMissingNamespace(t *testing.T) {

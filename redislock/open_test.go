@@ -146,6 +146,17 @@ func TestOpenRefuses(t *testing.T) {
 	}
 }
 
+func TestRefusedLoginDeniesOpen(t *testing.T) {
+	t.Parallel()
+	s := redistest.Start(t, "--requirepass", "made-up", "--user", "idle", "on", ">made-up", "-@all")
+	for name, login := range map[string]string{
+		"no password": "", "a wrong password": ":wrong@", "an unknown user": "nobody:made-up@", "no privilege": "idle:made-up@",
+	} {
+		_, err := redislock.Open(t.Context(), "redis://"+login+s.Addr, nil)
+		testkit.WantClass(t, name, err, pawl.ErrDenied)
+	}
+}
+
 // listener is a server that is no Redis.
 func listener(t *testing.T, serve func(net.Conn)) string {
 	t.Helper()

@@ -2,6 +2,8 @@ package goredis_test
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"strings"
@@ -13,6 +15,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/certtest"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/redislock"
 	"github.com/pawl-lock/pawl/redislock/goredis"
@@ -158,6 +161,9 @@ func TestPermanentErrorsEndLockAtOnce(t *testing.T) {
 	old := redistest.StartRouter(t, func(args []string) (string, string) { // what the probe finds on Redis 6.0
 		return "", fmt.Sprintf("*2\r\n+%s\r\n*4\r\n+key\r\n:0\r\n+redis_version:6.0.16\r\n+", args[len(args)-1])
 	})
+	untrusting := redis.NewClient(&redis.Options{Addr: certtest.NewAuthority(t).Relay(s.Addr, "127.0.0.1", time.Hour),
+		TLSConfig: &tls.Config{RootCAs: x509.NewCertPool()}})
+	defer untrusting.Close()
 	hooked := clientAt(t, s.Addr)
 	hooked.AddHook(prefixHook{pipelines: false})
 	for _, c := range []struct {
@@ -167,6 +173,7 @@ func TestPermanentErrorsEndLockAtOnce(t *testing.T) {
 	}{
 		{goredis.New(clientAt(t, guarded.Addr), nil), pawl.ErrDenied, "requires a password"},
 		{with(redis.Options{Username: "nobody", Password: "made-up"}), pawl.ErrDenied, "wrong user name"},
+		{goredis.New(untrusting, nil), pawl.ErrDenied, "certificate"},
 		{with(redis.Options{DB: 99}), pawl.ErrInvalid, "no such database"},
 		{goredis.New(closed, nil), pawl.ErrInvalid, "client was closed"},
 		{redislock.New(closedRueidis, nil), pawl.ErrInvalid, "client was closed"},
