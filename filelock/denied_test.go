@@ -47,6 +47,17 @@ func TestMissingPermissionDeniesOpen(t *testing.T) {
 	})
 }
 
+func TestMissingPermissionDeniesDefault(t *testing.T) {
+	testkit.Unprivileged(t, func(t *testing.T) {
+		state := t.TempDir()
+		t.Setenv("XDG_STATE_HOME", state)
+		testkit.Chmod(t, state, 0o500)
+
+		_, err := filelock.Default()
+		testkit.WantClass(t, "Default", err, pawl.ErrDenied, state)
+	})
+}
+
 func TestMissingPermissionDeniesTheFirstCall(t *testing.T) {
 	testkit.Unprivileged(t, func(t *testing.T) {
 		dir := t.TempDir()

@@ -36,6 +36,7 @@ func TestRefusedLoginEndsTheCommand(t *testing.T) {
 			t.Fatal(err)
 		}
 		wantRefused(t, server.URL, 77, "unlock it")
+		onFiles(t).expect(77, "unlock it", "seckill", "--backend", server.URL)
 	})
 
 	t.Run("an expired password", func(t *testing.T) {
@@ -54,6 +55,7 @@ func TestRefusedLoginEndsTheCommand(t *testing.T) {
 		pooler := sqltest.StartPgBouncer(t, server, "auth_user = pawl", "client_login_timeout = 1")
 		unknown := strings.Replace(pooler.URL, "pawl:", "unknown:", 1)
 		wantRefused(t, unknown, 77, "no such user")
+		onFiles(t).expect(77, "no such user", "seckill", "--backend", unknown)
 
 		server.Kill()
 		s := onURL(t, unknown)

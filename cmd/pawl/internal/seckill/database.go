@@ -16,6 +16,7 @@ import (
 
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/backend"
 	"github.com/pawl-lock/pawl/fence"
+	"github.com/pawl-lock/pawl/internal/drivers/denial"
 	"github.com/pawl-lock/pawl/sqllock"
 )
 
@@ -196,8 +197,10 @@ func explainDenied(err error) error {
 		return fmt.Errorf("this user may not create tables, and a sale has its stock in tables of its own, which it "+
 			"drops at its end: grant CREATE (and on MySQL DROP and INDEX too) on a database for trials: %w: %w",
 			fs.ErrPermission, err)
-	case "28P01", "28000", "1045":
-		return fmt.Errorf("the server refuses user or password: %w: %w", fs.ErrPermission, err)
+	}
+
+	if advice := denial.SQLLogin(err); advice != "" {
+		return fmt.Errorf("%s: %w: %w", advice, fs.ErrPermission, err)
 	}
 	return err
 }
