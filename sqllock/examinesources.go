@@ -40,8 +40,8 @@ func (m mysql) examineSources(ctx context.Context, c *conn, l *checkup.List) {
 	}
 
 	remedy := fmt.Sprintf("name the primary, and set read_only on its replicas; "+
-		"if this server was promoted, run STOP %[1]s and RESET %[1]s ALL for each old channel, "+
-		"once it has applied its relay log, which the reset deletes", keyword)
+		"if this server was promoted, wait until it has applied its relay log, which a reset deletes, "+
+		"and then run STOP %[1]s and RESET %[1]s ALL for each old channel", keyword)
 	const exception = "; accept this warning if all processes lock on this server, " +
 		"as on a primary that replicates only other databases, or on the active server of a two-way pair"
 	switch {

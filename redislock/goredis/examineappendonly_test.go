@@ -59,7 +59,13 @@ func (s configuredServer) follow(t *testing.T, advice string) {
 	s.Do("SAVE")
 	s.Do("CONFIG", "SET", "rdb-key-save-delay", "20000") // The rewrite takes a second, as that of a larger server does.
 
-	for _, step := range appendOnlyStep.FindAllString(advice, -1) {
+	steps, before := appendOnlyStep.FindAllString(advice, -1), s.Do("INFO", "persistence")
+	showsProgress := func(step string) bool { return strings.HasPrefix(step, "aof_") && !strings.Contains(before, step) }
+	if !slices.ContainsFunc(steps, showsProgress) {
+		t.Errorf("the advice waits for nothing that a server without the file lacks: %q", advice)
+	}
+
+	for _, step := range steps {
 		switch {
 		case strings.HasPrefix(step, "CONFIG"):
 			s.Do(strings.Fields(step)...)

@@ -25,9 +25,10 @@ const Replication = "replication"
 // EnableAppendOnlyFile is the remedy for a Redis without an append-only file, alone or in a quorum. It has all steps,
 // because the setting alone makes the next start ignore the snapshot.
 const EnableAppendOnlyFile = "on each running server, including any replicas, run CONFIG SET appendonly yes; " +
-	"wait until INFO persistence shows aof_rewrite_scheduled:0, aof_rewrite_in_progress:0 and aof_last_bgrewrite_status:ok; " +
-	"only then put appendonly yes into its configuration. A server that is restarted with that line any earlier " +
-	"LOSES ALL ITS DATA. If CONFIG is refused, use an administrator's login, or the hosted service's own setting"
+	"wait until INFO persistence shows aof_enabled:1, aof_rewrite_scheduled:0, aof_rewrite_in_progress:0 and " +
+	"aof_last_bgrewrite_status:ok; only then put appendonly yes into its configuration. " +
+	"A server that is restarted with that line any earlier LOSES ALL ITS DATA. " +
+	"If CONFIG is refused, use an administrator's login, enable that command first, or use the hosted service's own setting"
 
 // List is findings, in order.
 type List []driver.Finding
