@@ -115,6 +115,29 @@ func TestFileThatIsNoDatabaseIsInvalid(t *testing.T) {
 	}
 }
 
+// A file that has been a database may be one again, as after a restore. ErrInvalid would end an election, and make a Once
+// discard its result.
+func TestFileThatIsOverwrittenInUseIsUnavailable(t *testing.T) {
+	file := createDatabase(t)
+	db := pool(t, "")
+	db.SetMaxIdleConns(0) // Each call reads the file anew.
+	own, shared := pawl.New(sqllock.New(db, sqllock.SQLite, nil)), pawl.New(tables.New(db, sqllock.SQLite, tables.Plain{}))
+	defer own.Close()
+	defer shared.Close()
+
+	for _, locks := range []*pawl.Client{own, shared} {
+		if _, err := locks.Inspect(t.Context(), "a"); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	writeFile(t, file, strings.Repeat("no database\n", 100))
+	for _, locks := range []*pawl.Client{own, shared} {
+		_, err := locks.Inspect(t.Context(), "a")
+		testkit.WantClass(t, "Inspect", err, pawl.ErrUnavailable, "not a SQLite database")
+	}
+}
+
 func TestMissingDirectoryIsUnavailable(t *testing.T) {
 	for call, err := range firstErrors(t, filepath.Join(t.TempDir(), "missing", "locks.db")) {
 		testkit.WantClass(t, call, err, pawl.ErrUnavailable, "directory")

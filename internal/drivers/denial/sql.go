@@ -64,8 +64,8 @@ var poolerRefusals = []string{
 // TLSRefused is part of the error with which pgx reports a server that offers no TLS. It has no error value for that.
 const TLSRefused = "server refused TLS connection"
 
-// SQLLogin returns what the user can do if err is the refusal of a login or a certificate, and otherwise "". An error of
-// pgx must have no other joined to it.
+// SQLLogin returns what the user can do if err is the refusal of a login or a certificate, and otherwise "". Errors that are
+// joined to pgx's ConnectError are taken for its attempts, so pass that error without them.
 func SQLLogin(err error) (advice string) {
 	if advice, ok := refusals[sqlerr.Of(err)]; ok {
 		return advice
