@@ -4,8 +4,8 @@ go 1.26.0
 
 require (
 	github.com/jackc/pgx/v5 v5.7.5
-	github.com/pawl-lock/pawl v0.0.0-20270104104057-d54e9ded36d3
-	github.com/pawl-lock/pawl/sqllock v0.0.0-20270104104057-d54e9ded36d3
+	github.com/pawl-lock/pawl v0.0.0-20270104152949-82bc7c0cbd4a
+	github.com/pawl-lock/pawl/sqllock v0.0.0-20270104152949-82bc7c0cbd4a
 )
 
 require (
