@@ -15,8 +15,9 @@ import (
 
 // This file runs the manual's examples for one machine beside the processes that they must exclude.
 
-// addsOrder is a script that appends to the application's file "orders", and then works until the file "go" exists.
-const addsOrder = `cd "$SHOP"; echo $$ >>orders; while ! test -e go; do sleep 0.005; done`
+// addsOrder is a script that appends to the application's file "orders", and then works until the file "go" exists, or the
+// test has ended.
+const addsOrder = `cd "$SHOP"; echo $$ >>orders; while test -e orders && ! test -e go; do sleep 0.005; done`
 
 // inOwnDirectory returns a sandbox with the same backend and the same $SHOP, but another working directory.
 func (s *sandbox) inOwnDirectory() *sandbox {
@@ -53,7 +54,6 @@ func TestPagesFileProgramExcludesOtherWorkingDirectories(t *testing.T) {
 	t.Parallel()
 	program := buildWithWork(t, blocks(pages(t)["docs/files.md"], "go")[0])
 	s := onFiles(t)
-	defer s.touch("go")
 
 	first := s.inOwnDirectory().startCommand(exec.Command(program))
 	testkit.Eventually(t, "the first copy works", func() bool { return s.orders() == 1 })
@@ -99,7 +99,6 @@ func TestPagesTransitionFromFlock(t *testing.T) {
 			}
 			return own.startCommand(exec.Command("sh", "-c", strings.ReplaceAll(line, "/tmp/", s.dir+"/")))
 		}
-		defer s.touch("go")
 
 		first := start(pair[0])
 		testkit.Eventually(t, "the first script works", func() bool { return s.orders() == 1 })
