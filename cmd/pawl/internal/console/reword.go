@@ -56,6 +56,7 @@ var rewordings = [][2]string{
 	{"its holders differ in Options.PeerToken, in which all clients of a name must agree",
 		"another program holds it with another kind of fencing token, in which all clients of a name must agree"},
 	{"or Options.ACL does not fit them", "or acl in the URL does not fit them"},
+	{"ca, cert and key or Options.TLS", "ca, cert and key"},
 	{"and Options.MaxSessionBytes is", "and a session's limit is"},
 	{"use shorter names, or spread the locks over several drivers", "or use shorter names"},
 	{"leaves no room for pawl's tokens: use Options.PeerToken", "leaves no room for pawl's tokens"},
