@@ -4,7 +4,7 @@ go 1.26
 
 require (
 	github.com/go-zookeeper/zk v1.0.4
-	github.com/pawl-lock/pawl v0.0.0-20270104152949-82bc7c0cbd4a
+	github.com/pawl-lock/pawl v0.0.0-20270104160741-07cfaf1a3d1d
 )
 
 replace github.com/pawl-lock/pawl => ..
