@@ -38,7 +38,7 @@ func TestMain(m *testing.M) {
 
 func TestRedis(t *testing.T) {
 	s := redistest.Start(t)
-	testServer(t, &server{url: s.URL, addr: s.Addr, startProxy: redisProtocol.startProxy})
+	testServer(t, &server{url: s.URL, addr: s.Addr, startProxy: redisProtocol.startProxy, namesLockInEachRequest: true})
 }
 
 func TestPostgres(t *testing.T) {
@@ -57,6 +57,8 @@ func TestS3(t *testing.T) {
 type server struct {
 	url, addr  string
 	startProxy func(t *testing.T, target string, choose rule) (addr string)
+
+	namesLockInEachRequest bool // false if a request can continue a transaction
 
 	locks  *pawl.Client // without a proxy
 	trials atomic.Int64

@@ -104,6 +104,10 @@ func (s *server) acquireIntoOutage(t *testing.T, n int64, f fault, sig syscall.S
 		if fromFirstRequest(request) == noFault {
 			return noFault
 		}
+		if requests.Load() < n && s.isUnrelated(request) {
+			return noFault
+		}
+
 		switch i := requests.Add(1); {
 		case i < n:
 			return noFault
@@ -118,6 +122,12 @@ func (s *server) acquireIntoOutage(t *testing.T, n int64, f fault, sig syscall.S
 	c.cmd.Process.Signal(sig)
 	<-c.done
 	return trial, c
+}
+
+// isUnrelated reports whether request is certainly not for a lock. The driver of Redis describes its client beside the
+// first acquisition, so the order of those requests differs from run to run.
+func (s *server) isUnrelated(request string) bool {
+	return s.namesLockInEachRequest && !strings.Contains(request, namePrefix)
 }
 
 // wantExpiry checks that c has named the time at which a hold expires.
