@@ -109,18 +109,26 @@ func TestBacklogOfCleanupsIsRetriedSlowlyAndClearedQuickly(t *testing.T) {
 	})
 }
 
+// Each name has a random backoff of its own. After the longer failure, most of them end when the cleanup is over 2 s old.
 func TestBacklogOfOneShardDelaysNoCleanupAfterAShortFailureOfAnother(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		locks, s := withBacklog(t)
-		s.down.Store("b", true)
-		time.AfterFunc(800*time.Millisecond, func() { s.down.Delete("b") })
-		locks.Mutex("b").TryLock(t.Context())
-		if s.leftBehind("b") != 1 {
-			t.Fatal("the name needs no cleanup")
-		}
-		time.Sleep(3 * time.Second)
-		if s.leftBehind("b") > 0 {
-			t.Error("the name is still blocked")
-		}
-	})
+	const names = 50
+	for _, failure := range []time.Duration{800 * time.Millisecond, 1900 * time.Millisecond} {
+		t.Run(failure.String(), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				locks, s := withBacklog(t)
+				s.down.Store("b", true)
+				time.AfterFunc(failure, func() { s.down.Delete("b") })
+
+				task.Each(make([]int, names), names, func(i, _ int) { locks.Mutex(fmt.Sprint("b", i)).TryLock(t.Context()) })
+				if n := s.leftBehind("b"); n != names {
+					t.Fatalf("%d names await a cleanup, want %d", n, names)
+				}
+
+				time.Sleep(3 * time.Second)
+				if n := s.leftBehind("b"); n > 0 {
+					t.Errorf("%d names are still blocked", n)
+				}
+			})
+		})
+	}
 }
