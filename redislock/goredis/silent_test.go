@@ -1,11 +1,15 @@
 package goredis_test
 
 import (
+	"context"
+	"errors"
 	"fmt"
+	"iter"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
 	"github.com/redis/rueidis"
 
 	"github.com/pawl-lock/pawl"
@@ -82,4 +86,51 @@ func TestCloseReturnsWhileThePrimaryIsSilent(t *testing.T) {
 		})
 	}
 	wg.Wait()
+}
+
+// These calls go to every primary. To name those of a cluster, go-redis loads the slot table, and ignores the context.
+func TestListingsEndWithTheirContextWhileThePrimaryIsSilent(t *testing.T) {
+	t.Parallel()
+	s, c := locktest.SteadySentinel(t), redistest.NewCluster(t, 1, false, 60_000)
+	all := sentinelWays(t, s, nil)
+	all["Open of a cluster"] = openURL(t, c.URL, nil)
+	all["rueidis of a cluster"] = overRueidis(t, rueidis.ClientOption{InitAddress: addrsOf(c.Primaries)}, nil)
+	patient := redis.NewClusterClient(&redis.ClusterOptions{Addrs: addrsOf(c.Primaries), ReadTimeout: time.Hour})
+	t.Cleanup(func() { patient.Close() })
+	all["go-redis of a cluster"] = over(t, patient, nil)
+	for name, d := range all {
+		acquire(t, d, name)
+	}
+
+	for _, primary := range []*redistest.Server{s.Primary(), c.Primaries[0]} {
+		primary.Stop()
+		defer primary.Kill()
+	}
+
+	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+	defer cancel()
+	var wg sync.WaitGroup
+	for name, d := range all {
+		wg.Go(func() { mustEndWithTheDeadline(t, name+": List", d.List(ctx, "")) })
+		wg.Go(func() { mustEndWithTheDeadline(t, name+": ListResults", d.ListResults(ctx, "")) })
+		wg.Go(func() { returns(t, name+": Examine", func() { d.Examine(ctx, ttl) }) })
+	}
+	wg.Wait()
+}
+
+func mustEndWithTheDeadline[T any](t *testing.T, what string, entries iter.Seq2[T, error]) {
+	last := make(chan error, 1)
+	returns(t, what, func() {
+		var err error
+		for _, err = range entries {
+		}
+		last <- err
+	})
+	if len(last) == 0 {
+		return
+	}
+
+	if err := <-last; !errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("%s ended with %v, want the error of its context", what, err)
+	}
 }
