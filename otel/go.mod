@@ -3,7 +3,7 @@ module github.com/pawl-lock/pawl/otel
 go 1.26
 
 require (
-	github.com/pawl-lock/pawl v0.0.0-20270104213115-952010349491
+	github.com/pawl-lock/pawl v0.0.0-20270104232203-00b06e794137
 	go.opentelemetry.io/otel v1.32.0
 	go.opentelemetry.io/otel/metric v1.32.0
 	go.opentelemetry.io/otel/trace v1.32.0

@@ -4,7 +4,7 @@ go 1.26
 
 require (
 	github.com/go-zookeeper/zk v1.0.4
-	github.com/pawl-lock/pawl v0.0.0-20270104213115-952010349491
+	github.com/pawl-lock/pawl v0.0.0-20270104232203-00b06e794137
 )
 
 replace github.com/pawl-lock/pawl => ..

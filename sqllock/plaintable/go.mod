@@ -4,8 +4,8 @@ module github.com/pawl-lock/pawl/sqllock/plaintable
 go 1.26.0
 
 require (
-	github.com/pawl-lock/pawl/sqllock v0.0.0-20270104213115-952010349491
-	github.com/pawl-lock/pawl/sqllock/tables v0.0.0-20270104213115-952010349491
+	github.com/pawl-lock/pawl/sqllock v0.0.0-20270104232203-00b06e794137
+	github.com/pawl-lock/pawl/sqllock/tables v0.0.0-20270104232203-00b06e794137
 )
 
 require (
@@ -15,7 +15,7 @@ require (
 	github.com/jackc/pgservicefile v0.0.0-20240606120523-5a60cdf6a761 // indirect
 	github.com/jackc/pgx/v5 v5.7.5 // indirect
 	github.com/jackc/puddle/v2 v2.2.2 // indirect
-	github.com/pawl-lock/pawl v0.0.0-20270104213115-952010349491 // indirect
+	github.com/pawl-lock/pawl v0.0.0-20270104232203-00b06e794137 // indirect
 	golang.org/x/crypto v0.37.0 // indirect
 	golang.org/x/sync v0.13.0 // indirect
 	golang.org/x/text v0.24.0 // indirect
