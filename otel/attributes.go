@@ -2,20 +2,19 @@ package pawlotel
 
 import "go.opentelemetry.io/otel/attribute"
 
-// key is an attribute that is recorded under two names: one in pawl's namespace, as OpenTelemetry's conventions ask,
-// and a deprecated one that existing dashboards use. Both have the same value, so they add no time series.
-type key struct{ name, deprecated string }
+// key is the name of an attribute that says how something ended, or what it was.
+type key string
 
-var (
-	outcomeKey = key{"pawl.lock.outcome", "outcome"}
-	reasonKey  = key{"pawl.lock.loss.reason", "reason"}
-	requestKey = key{"pawl.lock.request", "request"}
-	noticeKey  = key{"pawl.lock.notice", "notice"}
+const (
+	outcomeKey key = "pawl.lock.outcome"
+	reasonKey  key = "pawl.lock.loss.reason"
+	requestKey key = "pawl.lock.request"
+	noticeKey  key = "pawl.lock.notice"
 )
 
 // attributes returns the attributes for a value. A failed outcome also gets the conventional error.type.
 func (k key) attributes(value string) []attribute.KeyValue {
-	attrs := []attribute.KeyValue{attribute.String(k.name, value), attribute.String(k.deprecated, value)}
+	attrs := []attribute.KeyValue{attribute.String(string(k), value)}
 	if k == outcomeKey && isError(value) {
 		errorType := value
 		if value == "error" {

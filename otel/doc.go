@@ -40,8 +40,7 @@
 // The idle nodes of a Schedule are not counted as waiters. The history of jobs is in the backend, and package admin
 // exports it.
 //
-// The attributes outcome, reason, request and notice, and the metric pawl.lock.waiter.count, are deprecated names with
-// the same values. docs/operations.md has a Grafana dashboard and alert rules.
+// docs/operations.md has a Grafana dashboard and alert rules.
 //
 // # Traces
 //

@@ -51,20 +51,17 @@ func (w *observer) createInstruments(m metric.Meter) (metric.Registration, error
 
 	waiters, err1 := m.Int64ObservableUpDownCounter("pawl.lock.waiting", metric.WithUnit("{waiter}"),
 		metric.WithDescription("Calls that are waiting for a lock."))
-	// Prometheus reserves the suffix _count for histograms and summaries.
-	waiterCount, err5 := m.Int64ObservableUpDownCounter("pawl.lock.waiter.count", metric.WithUnit("{waiter}"),
-		metric.WithDescription("Deprecated: use pawl.lock.waiting."))
 	waiting, err2 := m.Float64ObservableGauge("pawl.lock.waiter.age", metric.WithUnit("s"),
 		metric.WithDescription("Age of the oldest waiter."))
 	held, err3 := m.Int64ObservableUpDownCounter("pawl.lock.active", metric.WithUnit("{lock}"),
 		metric.WithDescription("Leases that are held now."))
 	oldest, err4 := m.Float64ObservableGauge("pawl.lock.active.age", metric.WithUnit("s"),
 		metric.WithDescription("Age of the oldest lease."))
-	longestRun, err6 := m.Float64ObservableGauge("pawl.job.run.age", metric.WithUnit("s"),
+	longestRun, err5 := m.Float64ObservableGauge("pawl.job.run.age", metric.WithUnit("s"),
 		metric.WithDescription("Age of the oldest run of a schedule in this process."))
-	blocked, err7 := m.Float64ObservableGauge("pawl.lock.blocked.age", metric.WithUnit("s"),
+	blocked, err6 := m.Float64ObservableGauge("pawl.lock.blocked.age", metric.WithUnit("s"),
 		metric.WithDescription("How long one hold has been turning callers away."))
-	errs = append(errs, err1, err2, err3, err4, err5, err6, err7)
+	errs = append(errs, err1, err2, err3, err4, err5, err6)
 	if err := errors.Join(errs...); err != nil {
 		return nil, err
 	}
@@ -74,7 +71,6 @@ func (w *observer) createInstruments(m metric.Meter) (metric.Registration, error
 		for _, g := range w.groups {
 			n, age := g.waiting.snapshot()
 			o.ObserveInt64(waiters, n, g.plain)
-			o.ObserveInt64(waiterCount, n, g.plain)
 			o.ObserveFloat64(waiting, age.Seconds(), g.plain)
 			n, age = g.active.snapshot()
 			o.ObserveInt64(held, n, g.plain)
@@ -86,7 +82,7 @@ func (w *observer) createInstruments(m metric.Meter) (metric.Registration, error
 			}
 		}
 		return nil
-	}, waiters, waiterCount, waiting, held, oldest, longestRun, blocked)
+	}, waiters, waiting, held, oldest, longestRun, blocked)
 }
 
 // group is all locks with one mode and Options.Group. They share their attribute sets, which are expensive to build.
@@ -138,7 +134,7 @@ func (w *observer) initCounters(g *group) {
 
 // with returns the attributes of g and one more.
 func (g *group) with(key key, value string) metric.MeasurementOption {
-	k := [2]string{key.name, value}
+	k := [2]string{string(key), value}
 	if o, ok := g.extended.Load(k); ok {
 		return o.(metric.MeasurementOption)
 	}

@@ -26,8 +26,6 @@ type releasedMethods interface {
 	driver.Surveyed
 	driver.Limiter
 	Deaf() error
-	//lint:ignore SA1019 Mode is released
-	Mode() plain.Mode
 	Migrate(context.Context, bool, func(migration.Item)) error
 }
 
@@ -38,10 +36,9 @@ var (
 		driver.Resizer
 		NeedsMigration(context.Context, string) (bool, error)
 		RaiseAndIncarnation(context.Context, driver.Hold, int64) (string, time.Duration, error)
-		TryAll(context.Context, []driver.Place) ([]driver.Grant, error)
 	} = (*redislock.Driver)(nil)
 
-	_ = redislock.Options{Prefix: "", Fenced: true, Replicas: 1, NoMessages: true, NoMerging: true, NoScripts: true, Logger: nil}
+	_ = redislock.Options{Prefix: "", Fenced: true, Replicas: 1, NoMessages: true, NoMerging: true, Logger: nil}
 	_ = plain.Options{Prefix: "", SpringRegistry: "", Fenced: true, NoMessages: true, NoMerging: true, Logger: nil}
 )
 

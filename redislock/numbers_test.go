@@ -12,6 +12,7 @@ import (
 	"github.com/pawl-lock/pawl/redislock"
 	"github.com/pawl-lock/pawl/redislock/internal/dial"
 	"github.com/pawl-lock/pawl/redislock/internal/locktest"
+	impl "github.com/pawl-lock/pawl/redislock/internal/redislock"
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
 	"github.com/pawl-lock/pawl/redislock/plain"
 )
@@ -92,11 +93,11 @@ local redis = {call = typed(real.call), pcall = typed(real.pcall), sha1hex = rea
 
 func TestScriptsDoNotDependOnTheTypesOfNumbers(t *testing.T) {
 	t.Parallel()
-	for _, redisson := range []bool{false, true} {
+	for _, layout := range []impl.LayoutName{impl.Own, impl.Redisson} {
 		_, raw := start(t)
-		d := redislock.Over(typedNumbers{dial.Over(raw)}, nil, redisson, nil)
+		d := impl.New(typedNumbers{dial.Over(raw)}, nil, layout, nil)
 		defer d.Close()
-		other := redislock.Over(typedNumbers{dial.Over(raw)}, nil, redisson, nil)
+		other := impl.New(typedNumbers{dial.Over(raw)}, nil, layout, nil)
 		defer other.Close()
 		for _, kind := range testkit.AllKinds {
 			use(t, d, other, kind)
@@ -107,7 +108,7 @@ func TestScriptsDoNotDependOnTheTypesOfNumbers(t *testing.T) {
 			}
 		}
 		if commands := list(t, raw, "SMEMBERS", "numbers"); len(commands) > 0 {
-			t.Errorf("redisson %v: scripts passed numbers to %q", redisson, commands)
+			t.Errorf("redisson %v: scripts passed numbers to %q", layout, commands)
 		}
 	}
 }

@@ -10,9 +10,9 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/redislock"
 	"github.com/pawl-lock/pawl/redislock/internal/dial"
 	"github.com/pawl-lock/pawl/redislock/internal/plain"
+	impl "github.com/pawl-lock/pawl/redislock/internal/redislock"
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
 
@@ -86,7 +86,7 @@ func TestGarnetNeedsItsTransactionMode(t *testing.T) {
 func TestGarnetIsRefusedForLocksInHashes(t *testing.T) {
 	t.Parallel()
 	_, raw := start(t)
-	d := redislock.Over(garnetModel{Client: dial.Over(raw)}, nil, false, nil)
+	d := impl.New(garnetModel{Client: dial.Over(raw)}, nil, impl.Own, nil)
 	defer d.Close()
 	try := func(h driver.Hold) error {
 		p, err := d.Enter(t.Context(), driver.Request{Hold: h, Notify: func(driver.Signal) {}})

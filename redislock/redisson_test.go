@@ -23,6 +23,7 @@ import (
 	"github.com/pawl-lock/pawl/redislock"
 	"github.com/pawl-lock/pawl/redislock/internal/dial"
 	"github.com/pawl-lock/pawl/redislock/internal/locktest"
+	impl "github.com/pawl-lock/pawl/redislock/internal/redislock"
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
 	"github.com/pawl-lock/pawl/redislock/redistest"
 )
@@ -712,7 +713,7 @@ func (c prefixed) Do(ctx context.Context, cmd wire.Command) wire.Result {
 func TestRedissonReadersBehindAHookThatPrefixesKeys(t *testing.T) {
 	t.Parallel()
 	_, raw := start(t)
-	d, java := redislock.Over(prefixed{dial.Over(raw)}, nil, true, nil), newPeer(t, raw)
+	d, java := impl.New(prefixed{dial.Over(raw)}, nil, impl.Redisson, nil), newPeer(t, raw)
 	defer d.Close()
 	keepsWritersOut := func(name, after string) {
 		t.Helper()

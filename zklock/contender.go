@@ -67,7 +67,7 @@ func newContender(d *Driver, r driver.Request) *contender {
 
 // Try makes one attempt to acquire the lock.
 func (c *contender) Try(ctx context.Context, span int) (driver.Grant, error) {
-	if err := c.driver.ready(ctx); err != nil {
+	if err := c.driver.life.Ready(ctx); err != nil {
 		return driver.Grant{}, err
 	}
 	if c.leaving {

@@ -49,16 +49,6 @@ type Options struct {
 	// that of kazoo's default Lock, or one that belongs to no lock. It is also warned if the results of Once cannot be
 	// cleaned up. Default: slog.Default().
 	Logger *slog.Logger
-
-	// Root is the path below which the locks are, if the URL has none. Default: "/".
-	//
-	// Deprecated: Put the root into the URL of [Open].
-	Root string
-
-	// OnStranger, if not nil, is called on a goroutine of its own for each node that Logger is warned about.
-	//
-	// Deprecated: Use [Options.Logger].
-	OnStranger func(Stranger)
 }
 
 // maxInFlight limits the concurrent requests of one call.
@@ -96,9 +86,8 @@ var (
 	_ driver.Limiter   = (*Driver)(nil)
 )
 
-// newDriver returns a driver without a connection. It reports bad options, except those of the connection.
-func newDriver(opts Options) (d *Driver, err error) {
-	opts.Root = strings.Clone(opts.Root)
+// newDriver returns a driver without a connection. It reports a bad root, and bad options except those of the connection.
+func newDriver(root string, opts Options) (d *Driver, err error) {
 	opts.ACL = slices.Clone(opts.ACL)
 	for i, acl := range opts.ACL {
 		opts.ACL[i].Scheme = strings.Clone(acl.Scheme)
@@ -115,7 +104,7 @@ func newDriver(opts Options) (d *Driver, err error) {
 	if d.budget.limit < 0 {
 		return d, invalid("Options.MaxSessionBytes is negative")
 	}
-	d.root, err = cleanRoot(opts.Root)
+	d.root, err = cleanRoot(root)
 	d.givenRoot = d.root
 	return d, err
 }
@@ -140,14 +129,6 @@ func (d *Driver) Close() error {
 		}
 	}
 	return nil
-}
-
-// ready returns nil if a call with ctx may begin, and otherwise the reason why not.
-func (d *Driver) ready(ctx context.Context) error {
-	if d.life.Err() == nil && d.session.ClosedByOwner() {
-		return invalid("the connection was closed: keep it open for as long as the driver, and restart this process")
-	}
-	return d.life.Ready(ctx)
 }
 
 func (d *Driver) disconnect() {
@@ -179,7 +160,7 @@ func (d *Driver) onSessionExpired() {
 
 // Enter checks a request and returns its contender. It does no I/O.
 func (d *Driver) Enter(ctx context.Context, r driver.Request) (driver.Place, error) {
-	switch err := cmp.Or(d.ready(ctx), r.Check(), checkID(r.ID)); {
+	switch err := cmp.Or(d.life.Ready(ctx), r.Check(), checkID(r.ID)); {
 	case err != nil:
 		return nil, err
 	case r.Permits > maxWeight:
@@ -236,7 +217,4 @@ func (d *Driver) warnOnce(dir, child, reason string) {
 	}
 	cmp.Or(d.opts.Logger, slog.Default()).Warn("zklock: unexpected node in a lock's directory",
 		"path", dir, "node", child, "trouble", reason)
-	if report := d.opts.OnStranger; report != nil {
-		d.tasks.Go(func() { report(Stranger{Path: dir, Node: child, Trouble: reason}) })
-	}
 }

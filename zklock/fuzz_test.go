@@ -3,6 +3,8 @@ package zklock
 import (
 	"strings"
 	"testing"
+
+	"github.com/pawl-lock/pawl/internal/drivers/storeurl"
 )
 
 // Whatever stands in the tree of an ensemble is a contender, or none.
@@ -25,7 +27,11 @@ func FuzzURL(f *testing.F) {
 	f.Add("zks://me:s3cretW0rd@[::1]:1?acl=open&cert=/s3cretW0rd")
 	f.Add("zk://@,:/%zz?ca=")
 	f.Fuzz(func(t *testing.T, raw string) {
-		servers, _, err := parseURL(raw, &Options{})
+		var servers []string
+		u, err := storeurl.Parse(raw)
+		if err == nil {
+			servers, _, err = applyURL(u, &Options{})
+		}
 		if err != nil && strings.Contains(raw, ":s3cretW0rd@") && strings.Count(raw, "s3cretW0rd") == 1 &&
 			strings.Contains(err.Error(), "s3cretW0rd") {
 			t.Errorf("%q: %v", raw, err)

@@ -33,12 +33,16 @@ import (
 // server why it granted no session. It matches ErrDenied if a certificate is the reason for all of them. No error contains
 // the password.
 func Open(ctx context.Context, rawURL string, opts *Options) (*Driver, error) {
+	u, err := storeurl.Parse(rawURL)
+	if err != nil {
+		return nil, fmt.Errorf("zklock: %w", err)
+	}
 	o := *cmp.Or(opts, &Options{})
-	servers, credentials, err := parseURL(rawURL, &o)
+	servers, credentials, err := applyURL(u, &o)
 	if err != nil {
 		return nil, err
 	}
-	d, err := newDriver(o)
+	d, err := newDriver(u.Path, o)
 	if err != nil {
 		return nil, err
 	}
@@ -93,13 +97,8 @@ type identity struct {
 	tls    func() *tls.Config // nil: no TLS
 }
 
-// parseURL applies a URL to o, and returns its servers and credentials. Its errors do not repeat the URL.
-func parseURL(rawURL string, o *Options) (servers []string, credentials identity, err error) {
-	u, err := storeurl.Parse(rawURL)
-	if err != nil {
-		return nil, identity{}, fmt.Errorf("zklock: %w", err)
-	}
-
+// applyURL applies a URL to o, and returns its servers and credentials. Its errors do not repeat the URL.
+func applyURL(u *storeurl.URL, o *Options) (servers []string, credentials identity, err error) {
 	port, secure := "2181", u.Scheme == "zookeepers" || u.Scheme == "zks"
 	if secure {
 		port = "2281"
@@ -114,7 +113,6 @@ func parseURL(rawURL string, o *Options) (servers []string, credentials identity
 		credentials.digest = u.User + ":" + u.Password
 	}
 
-	o.Root = cmp.Or(u.Path, o.Root)
 	o.SessionTimeout = cmp.Or(o.SessionTimeout, 30*time.Second)
 	if t := u.Take("timeout"); t != "" {
 		o.SessionTimeout, err = storeurl.ParseDuration(t)

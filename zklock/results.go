@@ -27,7 +27,7 @@ type storedResult struct {
 // Result returns the stored result of a Once, or driver.ErrNotHeld. Its remaining time is by this machine's clock,
 // unless that says that it has expired.
 func (d *Driver) Result(ctx context.Context, name string) (driver.Result, error) {
-	if err := cmp.Or(d.ready(ctx), driver.CheckName(name)); err != nil {
+	if err := cmp.Or(d.life.Ready(ctx), driver.CheckName(name)); err != nil {
 		return driver.Result{}, err
 	}
 	ctx, cancel := d.life.WithTimeout(ctx, inspectTimeout)
@@ -105,7 +105,7 @@ func (d *Driver) readResult(ctx context.Context, name string) (storedResult, err
 
 // DeleteResult deletes the node of r, whose name has the ID of its hold, or returns driver.ErrNotHeld.
 func (d *Driver) DeleteResult(ctx context.Context, r driver.Result) error {
-	if err := cmp.Or(d.ready(ctx), driver.CheckName(r.Name)); err != nil {
+	if err := cmp.Or(d.life.Ready(ctx), driver.CheckName(r.Name)); err != nil {
 		return err
 	}
 	n, _ := parseNode(r.Version)
@@ -147,7 +147,7 @@ func (d *Driver) removeIndexEntry(ctx context.Context, result node, recorded tim
 // PutResult stores value as the result of name, unless the stored result is greater. It replaces a result in one
 // transaction, and stores the first one by acquiring the name.
 func (d *Driver) PutResult(ctx context.Context, name string, value []byte, keep time.Duration) error {
-	if err := cmp.Or(d.ready(ctx), driverkit.CheckPut(name, keep)); err != nil {
+	if err := cmp.Or(d.life.Ready(ctx), driverkit.CheckPut(name, keep)); err != nil {
 		return err
 	}
 	if len(value) > maxResult {

@@ -15,7 +15,7 @@ import (
 // A session watches at most 1024 names that have no directory. It polls for the first contender of further ones about
 // once a second.
 func (d *Driver) Watch(ctx context.Context, name string) (<-chan struct{}, error) {
-	if err := d.ready(ctx); err != nil {
+	if err := d.life.Ready(ctx); err != nil {
 		return nil, err
 	}
 

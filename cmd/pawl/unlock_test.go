@@ -49,9 +49,9 @@ func TestUnlock(t *testing.T) {
 		p.wantErr("held by")
 		s.start("run", "-n", "x", "--", "true").wantCode(1)
 
-		s.start("unlock", "--fence", token, "x").wantCode(0)
+		s.start("unlock", "--token", token, "x").wantCode(0)
 		s.start("run", "-n", "x", "--", "true").wantCode(0)
-		p = s.start("unlock", "--fence", token, "x")
+		p = s.start("unlock", "--token", token, "x")
 		p.wantCode(1)
 		p.wantErr("free")
 	})
@@ -64,7 +64,7 @@ func TestUnlockEndsALiveHolder(t *testing.T) {
 		testkit.Eventually(t, "pawl prints the token", func() bool { return strings.Contains(p.err.String(), " ttl=") })
 		_, token, _ := strings.Cut(p.err.String(), "fence=")
 		token, _, _ = strings.Cut(token, " ")
-		s.start("unlock", "--fence", token, "x").wantCode(0)
+		s.start("unlock", "--token", token, "x").wantCode(0)
 		s.start("run", "-w", "60", "x", "--", "true").wantCode(0)
 		p.wantCode(75)
 		if n := group(pgid); n != 0 {

@@ -12,7 +12,7 @@ import (
 	"github.com/pawl-lock/pawl/redislock/plain"
 )
 
-// Released programs pass the options of one package to the constructors of the other, and may embed them.
+// Programs pass the options of one package to the constructors of the other, and may embed them.
 var (
 	_ *goredis.Options      = new(redislock.Options)
 	_ *goredis.PlainOptions = new(plain.Options)
@@ -38,7 +38,7 @@ func TestGoDocShowsEveryOption(t *testing.T) {
 			t.Errorf("the fields of %s are\n%s\nbut those in %s are\n%s", c.name, here, c.otherDir, there)
 		}
 		for _, field := range reflect.VisibleFields(c.options) {
-			comment := regexp.MustCompile(`// (Deprecated: )?` + field.Name + `\b`)
+			comment := regexp.MustCompile(`// ` + field.Name + `\b`)
 			if !comment.MatchString(here) {
 				t.Errorf("go doc does not describe %s.%s", c.name, field.Name)
 			}

@@ -19,7 +19,6 @@ import (
 	"github.com/pawl-lock/pawl/redislock/internal/dial"
 	impl "github.com/pawl-lock/pawl/redislock/internal/plain"
 	"github.com/pawl-lock/pawl/redislock/internal/server"
-	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
 
 // Options change how a [Driver] uses Redis. The zero value, like nil, is the default. goredis.PlainOptions is the same
@@ -81,7 +80,3 @@ func Open(ctx context.Context, rawURL string, opts *Options) (*Driver, error) {
 	}
 	return impl.Open(ctx, t.Open, opts)
 }
-
-// Over is [New] for another library than rueidis; bad, if not nil, is what is wrong with the client. It is for modules
-// of this tree, since the interface is internal.
-func Over(client wire.Client, bad error, opts *Options) *Driver { return impl.New(client, bad, opts) }

@@ -191,7 +191,7 @@ func TestAllAgree(t *testing.T) {
 		"the data":          func() bool { return e.list().Waiting == 50 },
 		"pawl top":          e.topHas("50 wait"),
 		"the metrics":       e.has("metrics", `pawl_store_waiting{store="main"} 50`),
-		"the program's own": func() bool { return e.sum("pawl.lock.waiter.count") >= 50 },
+		"the program's own": func() bool { return e.sum("pawl.lock.waiting") >= 50 },
 	})
 
 	frozen := start(exec.Command(command, "run", "--backend", s.URL, "--ttl", "21s", "frozen", "--", "sleep", "300"))
@@ -252,7 +252,7 @@ func TestAllAgree(t *testing.T) {
 		"pawl top":    e.topHas(fmt.Sprint("main ", held, " held")),
 		"the metrics": e.has("metrics", fmt.Sprintf("pawl_store_locks{store=\"main\"} %d\n", held)),
 		"the program's own": func() bool {
-			return e.sum("pawl.lock.active") == held && e.sum("pawl.lock.waiter.count") == 50
+			return e.sum("pawl.lock.active") == held && e.sum("pawl.lock.waiting") == 50
 		},
 	})
 	stop()

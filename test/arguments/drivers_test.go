@@ -21,10 +21,11 @@ import (
 	"github.com/pawl-lock/pawl/sqllock"
 	"github.com/pawl-lock/pawl/sqllock/tables"
 	"github.com/pawl-lock/pawl/zklock"
+	"github.com/pawl-lock/pawl/zklock/zktest"
 )
 
 func TestDrivers(t *testing.T)          { checkAll(t, driverCases) }
-func TestDriversOnServers(t *testing.T) { checkAll(t, redisDriverCases) }
+func TestDriversOnServers(t *testing.T) { checkAll(t, serverDriverCases) }
 
 // keepOpen keeps a driver open until the end of the test.
 func (c *caller) keepOpen(d io.Closer) {
@@ -90,17 +91,9 @@ var driverCases = cases{
 		c.keepOpen(tables.New(c.sqlite(), sqllock.SQLite, temporaryFields[tables.Plain](c)))
 		c.keepOpen(tables.New(c.sqlite(), sqllock.SQLite, temporaryFields[tables.ShedLock](c)))
 	},
-	"zklock.New": func(c *caller) {
-		options := temporaryFields[zklock.Options](c)
-		//lint:ignore SA1019 a deprecated option must be copied too
-		options.Root = c.temporary("/tenant")
-		options.ACL = []zk.ACL{*temporaryFields[zk.ACL](c)}
-		//lint:ignore SA1019 Open copies its options with the same code, but needs a server.
-		c.keepOpen(zklock.New(nil, options))
-	},
 }
 
-var redisDriverCases = cases{
+var serverDriverCases = cases{
 	"redislock.Open": func(c *caller) {
 		c.mustOpen(redislock.Open(c.ctx, c.temporary(redistest.Start(c.T).URL), temporaryFields[redislock.Options](c)))
 	},
@@ -108,5 +101,11 @@ var redisDriverCases = cases{
 		url := redistest.Start(c.T).URL
 		c.mustOpen(plain.Open(c.ctx, c.temporary(url), &plain.Options{Prefix: c.temporary("tenant")}))
 		c.mustOpen(plain.Open(c.ctx, c.temporary(url), &plain.Options{SpringRegistry: c.temporary("tenant")}))
+	},
+	"zklock.Open": func(c *caller) {
+		options := temporaryFields[zklock.Options](c)
+		options.ACL = []zk.ACL{{Perms: zk.PermAll, Scheme: c.temporary("world"), ID: c.temporary("anyone")}}
+		url := "zk://" + zktest.Start(c.T, zktest.Config{}).Addr + "/tenant"
+		c.mustOpen(zklock.Open(c.ctx, c.temporary(url), options))
 	},
 }

@@ -9,9 +9,9 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/tests/workload"
-	"github.com/pawl-lock/pawl/redislock"
+	"github.com/pawl-lock/pawl/redislock/internal/plain"
+	"github.com/pawl-lock/pawl/redislock/internal/redislock"
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
-	"github.com/pawl-lock/pawl/redislock/plain"
 	"github.com/pawl-lock/pawl/redislock/sim/redismodel"
 )
 
@@ -63,11 +63,14 @@ func (s *redisServer) connect(l *link) driver.Driver {
 	if p.Has(replicas) {
 		opts.Replicas = 1
 	}
-	if s.layout == plainLayout {
-		return plain.Over(client, nil, &plain.Options{Fenced: opts.Fenced, NoMerging: opts.NoMerging,
+	switch s.layout {
+	case plainLayout:
+		return plain.New(client, nil, &plain.Options{Fenced: opts.Fenced, NoMerging: opts.NoMerging,
 			NoMessages: opts.NoMessages, Logger: discard})
+	case redissonLayout:
+		return redislock.New(client, nil, redislock.Redisson, opts)
 	}
-	return redislock.Over(client, nil, s.layout == redissonLayout, opts)
+	return redislock.New(client, nil, redislock.Own, opts)
 }
 
 func (s *redisServer) restartEmpty() { s.RestartEmpty() }

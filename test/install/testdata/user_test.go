@@ -6,15 +6,10 @@ import (
 	"testing"
 	"testing/synctest"
 
-	_ "github.com/pawl-lock/pawl/clienttest"
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/driver/clienttest"
 	"github.com/pawl-lock/pawl/driver/drivertest"
-	"github.com/pawl-lock/pawl/driver/drivertest/broken"
-	_ "github.com/pawl-lock/pawl/drivertest"
-	_ "github.com/pawl-lock/pawl/drivertest/broken"
 	"github.com/pawl-lock/pawl/etcdlock/etcdtest"
-	"github.com/pawl-lock/pawl/etcdlock/etcdtest/suite"
 	_ "github.com/pawl-lock/pawl/fence/guardtest"
 	"github.com/pawl-lock/pawl/kubelock/kubetest"
 	"github.com/pawl-lock/pawl/memlock"
@@ -24,7 +19,7 @@ import (
 	"github.com/pawl-lock/pawl/zklock/zktest"
 )
 
-func TestEtcd(t *testing.T)       { suite.Open(t, etcdtest.Start(t, etcdtest.Options{}).URL, nil) }
+func TestEtcd(t *testing.T)       { etcdtest.Start(t, etcdtest.Options{}) }
 func TestKubernetes(t *testing.T) { kubetest.Start(t) }
 func TestMariaDB(t *testing.T)    { sqltest.StartMariaDB(t) }
 func TestPostgres(t *testing.T)   { sqltest.StartPostgres(t) }
@@ -32,13 +27,20 @@ func TestRedis(t *testing.T)      { redistest.Start(t) }
 func TestS3(t *testing.T)         { s3test.Start(t, s3test.Options{}) }
 func TestZooKeeper(t *testing.T)  { zktest.Start(t, zktest.Config{}) }
 
-func TestDriverSuite(t *testing.T) { drivertest.Run(t, broken.Sound()) }
+var (
+	backends sync.Map
+	kinds    = []driver.Kind{driver.Exclusive, driver.Fair, driver.Read, driver.Write, driver.Permits, driver.Leader, driver.Once}
+)
+
+func open(t testing.TB) driver.Driver {
+	backend, _ := backends.LoadOrStore(t, memlock.New())
+	return backend.(*memlock.Driver).Share()
+}
+
+func TestDriverSuite(t *testing.T) {
+	drivertest.Run(t, drivertest.Harness{Open: open, Kinds: kinds, Bubble: synctest.Test})
+}
 
 func TestClientSuite(t *testing.T) {
-	var backends sync.Map
-	open := func(t testing.TB) driver.Driver {
-		backend, _ := backends.LoadOrStore(t, memlock.New())
-		return backend.(*memlock.Driver).Share()
-	}
-	clienttest.Run(t, clienttest.Harness{Open: open, Kinds: broken.Sound().Kinds, Bubble: synctest.Test})
+	clienttest.Run(t, clienttest.Harness{Open: open, Kinds: kinds, Bubble: synctest.Test})
 }

@@ -1,10 +1,10 @@
 package metrics_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"runtime"
 	"slices"
 	"strings"
@@ -38,28 +38,18 @@ func read(t *testing.T, r metric.Reader) map[string]float64 {
 	add := func(name string, a attribute.Set, v float64) {
 		var attrs []string
 		value := func(key string) string { v, _ := a.Value(attribute.Key(key)); return v.AsString() }
-		deprecated := map[string]string{"outcome": "pawl.lock.outcome", "reason": "pawl.lock.loss.reason",
-			"request": "pawl.lock.request", "notice": "pawl.lock.notice"}
-		for old, current := range deprecated {
-			if value(old) != value(current) {
-				t.Errorf("%s: %s is %q, but %s is %q", name, old, value(old), current, value(current))
-			} else if value(old) != "" {
-				attrs = append(attrs, old+"="+value(old))
-			}
-		}
+		short := map[string]string{"pawl.lock.outcome": "outcome", "pawl.lock.loss.reason": "reason",
+			"pawl.lock.request": "request", "pawl.lock.notice": "notice", "pawl.lock.mode": "mode"}
 		errorTypes := map[string]string{"error": "_OTHER", "unknown": "unknown", "lost": "lost"}
-		if got, want := value("error.type"), errorTypes[value("outcome")]; got != want {
-			t.Errorf("%s: error.type is %q for the outcome %q, want %q", name, got, value("outcome"), want)
+		if got, want := value("error.type"), errorTypes[value("pawl.lock.outcome")]; got != want {
+			t.Errorf("%s: error.type is %q for the outcome %q, want %q", name, got, value("pawl.lock.outcome"), want)
 		}
-		attrs = append(attrs, "mode="+value("pawl.lock.mode"))
 		if group := value("pawl.lock.group"); group != "job:{id}" {
 			t.Errorf("%s: the group is %q", name, group)
 		}
 		for _, kv := range a.ToSlice() {
-			k := string(kv.Key)
-			known := []string{"pawl.lock.mode", "pawl.lock.group", "error.type"}
-			if deprecated[k] == "" && !slices.Contains(slices.AppendSeq(known, maps.Values(deprecated)), k) {
-				attrs = append(attrs, k+"="+kv.Value.AsString())
+			if k := string(kv.Key); k != "pawl.lock.group" && k != "error.type" {
+				attrs = append(attrs, cmp.Or(short[k], k)+"="+kv.Value.AsString())
 			}
 		}
 		slices.Sort(attrs)
@@ -167,7 +157,7 @@ func TestMetricsOfNow(t *testing.T) {
 	var got map[string]float64
 	testkit.Eventually(t, "three wait", func() bool {
 		got = read(t, r)
-		return got["pawl.lock.waiting mode=exclusive"] == 3 && got["pawl.lock.waiter.count mode=exclusive"] == 3
+		return got["pawl.lock.waiting mode=exclusive"] == 3
 	})
 	if held, waited := got["pawl.lock.active.age mode=exclusive"],
 		got["pawl.lock.waiter.age mode=exclusive"]; held < 0.02 || waited <= 0 || waited >= held {

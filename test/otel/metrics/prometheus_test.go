@@ -113,7 +113,7 @@ func startTroubledProgram(t *testing.T) *program {
 	return p
 }
 
-// checkNames has promtool check the exposition. Only the deprecated gauge may be reported.
+// checkNames has promtool check the exposition.
 func checkNames(t *testing.T, url string) {
 	r, err := http.Get(url)
 	if err != nil {
@@ -122,9 +122,7 @@ func checkNames(t *testing.T, url string) {
 	defer r.Body.Close()
 	cmd := exec.Command("promtool", "check", "metrics")
 	cmd.Stdin = r.Body
-	out, err := cmd.CombinedOutput()
-	if problems := strings.Split(strings.TrimSpace(string(out)), "\n"); len(problems) != 1 ||
-		!strings.HasPrefix(problems[0], "pawl_lock_waiter_count ") {
+	if out, err := cmd.CombinedOutput(); err != nil || len(out) > 0 {
 		t.Errorf("promtool check metrics: %v\n%s", err, out)
 	}
 }

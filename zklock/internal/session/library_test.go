@@ -117,24 +117,12 @@ func TestLibraryLacksMethods(t *testing.T) {
 				t.Errorf("%s takes a context: see call", m.Name)
 			}
 		}
-		for word, workaround := range map[string]string{"Async": "pipeline", "Watch": "watches", "Timeout": "Borrow"} {
+		for word, workaround := range map[string]string{"Async": "pipeline", "Watch": "watches", "Timeout": "transport.timeout"} {
 			if strings.Contains(m.Name, word) {
 				t.Errorf("there is a method %s: see %s", m.Name, workaround)
 			}
 		}
 	}
-}
-
-func TestLibraryHasTheGrantedTimeoutInAField(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		conn, accept := connectLibrary(t)
-		accept().grantSession()
-		synctest.Wait()
-		s, err := Borrow(conn, nil)
-		if err != nil || s.Timeout() != grantedTimeout {
-			t.Errorf("the timeout is %v (%v), want %v: see Borrow", s.Timeout(), err, grantedTimeout)
-		}
-	})
 }
 
 func TestLibraryResolvesNamesOnce(t *testing.T) {

@@ -23,13 +23,9 @@ type Member struct {
 }
 
 // Members resolves the session's servers, and requests the mode of each address. It returns nil if there is only one
-// address, or if the connection is borrowed.
+// address.
 func (s *Session) Members(ctx context.Context) []Member {
 	t := s.transport
-	if t == nil {
-		return nil
-	}
-
 	resolved := make([][]Member, len(t.servers))
 	task.Each(t.servers, MaxInFlight, func(i int, server string) {
 		ctx, cancel := context.WithTimeout(ctx, memberTimeout)

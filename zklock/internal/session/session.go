@@ -41,9 +41,7 @@ type Config struct {
 // Session sends requests to an ensemble. It is safe for concurrent use.
 type Session struct {
 	conn      *zk.Conn
-	transport *transport    // nil: conn is borrowed
-	quit      chan struct{} // is closed with a borrowed conn; nil: not known
-	timeout   func() time.Duration
+	transport *transport
 	acl       []zk.ACL
 	life      *driverkit.Lifetime // ends with Close
 
@@ -52,15 +50,10 @@ type Session struct {
 	outage     driverkit.OutageTimer
 }
 
-func newSession(acl []zk.ACL) *Session {
-	s := &Session{acl: acl, life: driverkit.NewLifetime(context.Background())}
-	s.watches = watches{session: s, set: map[Target]*watch{}, missing: map[string]bool{}}
-	return s
-}
-
 // Connect returns a session that connects in the background.
 func Connect(config Config) (*Session, error) {
-	s := newSession(config.ACL)
+	s := &Session{acl: config.ACL, life: driverkit.NewLifetime(context.Background())}
+	s.watches = watches{session: s, set: map[Target]*watch{}, missing: map[string]bool{}}
 	onEvent := func(ev zk.Event) {
 		switch {
 		case ev.Type != zk.EventSession:
@@ -82,7 +75,7 @@ func Connect(config Config) (*Session, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.conn, s.transport, s.timeout = t.conn, t, t.timeout
+	s.conn, s.transport = t.conn, t
 	return s, nil
 }
 
@@ -96,17 +89,15 @@ func (s *Session) Authenticate(ctx context.Context, credentials string) error {
 }
 
 // Timeout returns the session timeout that the servers granted last; 0 before the first session.
-func (s *Session) Timeout() time.Duration { return s.timeout() }
+func (s *Session) Timeout() time.Duration { return s.transport.timeout() }
 
-// Diagnose returns for each server why it grants no session. The session must be from [Connect].
+// Diagnose returns for each server why it grants no session.
 func (s *Session) Diagnose() error { return s.transport.diagnose() }
 
-// Close ends the connection and its ZooKeeper session, unless they are borrowed, and waits for the session's goroutines.
+// Close ends the connection and its ZooKeeper session, and waits for the session's goroutines.
 func (s *Session) Close() {
 	s.life.End()
-	if s.transport != nil {
-		s.transport.close()
-	}
+	s.transport.close()
 	s.outage.Stop()
 	s.life.Wait()
 }

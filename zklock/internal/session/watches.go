@@ -84,19 +84,16 @@ func (s *Session) Subscribe(ctx context.Context, t Target, n *driverkit.Notifier
 	return c, Describe("watch", t.Path, err)
 }
 
-// fetchAndWatch is Session.fetch that also sets a watch.
+// fetchAndWatch is Session.fetch that also sets a watch. Its event arrives at onEvent, so the channels are not read.
 func (ws *watches) fetchAndWatch(t Target) (c Content, err error) {
 	conn := ws.session.conn
-	var events <-chan zk.Event
-	defer func() { ws.forward(events) }()
-
 	if !t.children {
-		c.Data, c.Stat, events, err = conn.GetW(t.Path)
+		c.Data, c.Stat, _, err = conn.GetW(t.Path)
 		return c, err
 	}
 
 	for {
-		c.Children, c.Stat, events, err = conn.ChildrenW(t.Path)
+		c.Children, c.Stat, _, err = conn.ChildrenW(t.Path)
 		if !errors.Is(err, zk.ErrNoNode) {
 			return c, err
 		}
@@ -105,7 +102,7 @@ func (ws *watches) fetchAndWatch(t Target) (c Content, err error) {
 			return c, errMustPoll
 		}
 		var exists bool
-		exists, _, events, err = conn.ExistsW(t.Path)
+		exists, _, _, err = conn.ExistsW(t.Path)
 		if err == nil && !exists {
 			return c, zk.ErrNoNode
 		}
@@ -151,20 +148,6 @@ func (ws *watches) keepPolling(t Target, w *watch) bool {
 		delete(ws.set, t)
 	}
 	return ws.set[t] == w
-}
-
-// forward reads the channel of a watch on a borrowed connection, which has no callback for events.
-func (ws *watches) forward(events <-chan zk.Event) {
-	if ws.session.transport != nil || events == nil {
-		return
-	}
-	ws.session.life.Go(func() {
-		select {
-		case ev := <-events:
-			ws.onEvent(ev)
-		case <-ws.session.life.Done():
-		}
-	})
 }
 
 // IsSubscribed reports whether n has a subscription to t that has not fired yet.

@@ -319,14 +319,6 @@ func (m *member) Attach(ctx context.Context, r driver.Request) (driver.Grant, er
 	return d.Attach(ctx, r)
 }
 
-func (m *member) Watch(ctx context.Context, name string) (<-chan struct{}, error) {
-	d, err := m.get(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return d.Watch(ctx, name)
-}
-
 func (m *member) Inspect(ctx context.Context, name string) (driver.Record, error) {
 	d, err := m.get(ctx)
 	if err != nil {

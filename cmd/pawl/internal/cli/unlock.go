@@ -81,8 +81,6 @@ Exit code 0: released; 1: the lock has no holder or another one, or you said no.
 	}
 	c.Flags().StringVar(&token, "token", "", "release only the hold with this fencing `TOKEN`, without asking;\n"+
 		"for a hold without a token, pass the id that 'pawl inspect' shows")
-	c.Flags().StringVar(&token, "fence", "", "the same as --token")
-	c.Flags().MarkHidden("fence")
 	return c
 }
 
