@@ -5,7 +5,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver/drivertest"
 	"github.com/pawl-lock/pawl/etcdlock/etcdtest"
-	"github.com/pawl-lock/pawl/etcdlock/etcdtest/suite"
+	"github.com/pawl-lock/pawl/etcdlock/internal/suite"
 )
 
 // The suite on three members and on etcd 3.4 is in the directory integration.

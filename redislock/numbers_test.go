@@ -108,7 +108,7 @@ func TestScriptsDoNotDependOnTheTypesOfNumbers(t *testing.T) {
 			}
 		}
 		if commands := list(t, raw, "SMEMBERS", "numbers"); len(commands) > 0 {
-			t.Errorf("redisson %v: scripts passed numbers to %q", layout, commands)
+			t.Errorf("layout %s: scripts passed numbers to %q", layout, commands)
 		}
 	}
 }

@@ -12,7 +12,6 @@ require (
 	github.com/jackc/pgx/v5 v5.14.1
 	github.com/pawl-lock/pawl v0.0.0
 	github.com/pawl-lock/pawl/admin v0.0.0
-	github.com/pawl-lock/pawl/cmd/pawl v0.0.0
 	github.com/pawl-lock/pawl/cronlock v0.0.0
 	github.com/pawl-lock/pawl/etcdlock v0.0.0
 	github.com/pawl-lock/pawl/otel v0.0.0
@@ -26,7 +25,6 @@ require (
 	go.etcd.io/etcd/client/v3 v3.7.3
 	go.opentelemetry.io/otel/exporters/prometheus v0.67.0
 	go.opentelemetry.io/otel/sdk/metric v1.45.0
-	go.uber.org/zap v1.27.1
 	golang.org/x/sys v0.51.0
 	google.golang.org/grpc v1.83.2
 	modernc.org/sqlite v1.64.0
@@ -52,22 +50,17 @@ require (
 	github.com/aws/aws-sdk-go-v2/service/sts v1.57.2 // indirect
 	github.com/aws/smithy-go v1.31.2 // indirect
 	github.com/beorn7/perks v1.0.1 // indirect
-	github.com/inconshreveable/mousetrap v1.1.0 // indirect
 	github.com/jonboulle/clockwork v0.5.0 // indirect
 	github.com/munnerz/goautoneg v0.0.0-20191010083416-a7dc8b61c822 // indirect
 	github.com/prometheus/client_model v0.6.2 // indirect
 	github.com/prometheus/common v0.70.1 // indirect
 	github.com/prometheus/otlptranslator v1.0.0 // indirect
 	github.com/prometheus/procfs v0.21.1 // indirect
-	github.com/spf13/cobra v1.10.2 // indirect
-	github.com/spf13/pflag v1.0.9 // indirect
-	go.yaml.in/yaml/v3 v3.0.6 // indirect
-	golang.org/x/term v0.49.0 // indirect
+	go.uber.org/zap v1.27.1 // indirect
 )
 
 require (
 	filippo.io/edwards25519 v1.2.0 // indirect
-	github.com/HdrHistogram/hdrhistogram-go v1.4.0 // indirect
 	github.com/cespare/xxhash/v2 v2.3.0 // indirect
 	github.com/coreos/go-semver v0.3.1 // indirect
 	github.com/coreos/go-systemd/v22 v22.7.0 // indirect

@@ -21,7 +21,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/driver/internal/suite"
+	"github.com/pawl-lock/pawl/internal/tests/suite"
 )
 
 // Harness tells the suite how to reach a backend and what to expect of it.

@@ -1,6 +1,6 @@
 // Package drivertest is the conformance suite for pawl's drivers: every rule of the contract in package driver is a
-// named test, and a failure prints the rule. A driver's own test calls [Run]. Package drivertest/broken has, for every
-// rule, a driver that violates it and must fail.
+// named test, and a failure prints the rule. A driver's own test calls [Run]. The suite is itself tested: for every
+// rule, pawl's tests have a driver that violates it and must fail.
 //
 // The suite uses only [driver.Driver] and its optional interfaces. It detects which of them a driver implements; the
 // capabilities that no interface reveals are fields of [Harness]. A driver's test looks like this:
@@ -21,7 +21,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/driver/internal/suite"
+	"github.com/pawl-lock/pawl/internal/tests/suite"
 )
 
 // Harness tells the suite how to reach a backend and what to expect of it.

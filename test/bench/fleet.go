@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl"
-	"github.com/pawl-lock/pawl/cmd/pawl/bench"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/bench"
 )
 
 // This file runs a fleet: many independent clients with few callers each, on one server.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pawl-lock/pawl/cmd/pawl/bench"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/bench"
 )
 
 func TestMedianIsJudged(t *testing.T) {

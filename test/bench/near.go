@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pawl-lock/pawl/cmd/pawl/bench"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/bench"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 

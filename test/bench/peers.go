@@ -20,7 +20,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/pawl-lock/pawl"
-	"github.com/pawl-lock/pawl/cmd/pawl/bench"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/bench"
 )
 
 // openConcurrency is etcd's concurrency.Mutex. Contenders for one name need a session each, or both would hold the

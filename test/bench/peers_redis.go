@@ -22,7 +22,7 @@ import (
 	"github.com/redis/rueidis/rueidislock"
 
 	"github.com/pawl-lock/pawl"
-	"github.com/pawl-lock/pawl/cmd/pawl/bench"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/bench"
 )
 
 // unlock adapts a function to bench.Unlocker. The context of the wait does not bound the release.

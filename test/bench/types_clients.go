@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl"
-	"github.com/pawl-lock/pawl/cmd/pawl/bench"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/bench"
 )
 
 // This file applies a typeLoad to the clients that are written in Go.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/etcdlock/etcdtest"
-	"github.com/pawl-lock/pawl/etcdlock/etcdtest/suite"
+	"github.com/pawl-lock/pawl/etcdlock/internal/suite"
 )
 
 // The status of etcd 3.4 has no quota, and that of the current version has.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/etcdlock/etcdtest"
-	"github.com/pawl-lock/pawl/etcdlock/etcdtest/suite"
+	"github.com/pawl-lock/pawl/etcdlock/internal/suite"
 )
 
 // The locks lie before, between and after results. Each always has a reader, but another one at each request of List.

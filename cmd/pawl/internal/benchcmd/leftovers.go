@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pawl-lock/pawl/cmd/pawl/bench"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/backend"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/bench"
 )
 
 // This file announces what a run leaves in a backend, before the run starts.

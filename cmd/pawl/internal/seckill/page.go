@@ -10,7 +10,7 @@ import (
 	g "maragu.dev/gomponents"
 	h "maragu.dev/gomponents/html"
 
-	"github.com/pawl-lock/pawl/cmd/pawl/bench/chart"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/chart"
 )
 
 //go:embed page.css

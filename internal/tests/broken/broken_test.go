@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 
 	"github.com/pawl-lock/pawl/driver/drivertest"
-	"github.com/pawl-lock/pawl/driver/internal/suite"
+	"github.com/pawl-lock/pawl/internal/tests/suite"
 )
 
 // What the mutants are made from is in order.
