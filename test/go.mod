@@ -104,7 +104,6 @@ require (
 
 replace (
 	github.com/pawl-lock/pawl => ..
-	github.com/pawl-lock/pawl/cmd/pawl => ../cmd/pawl
 	github.com/pawl-lock/pawl/cronlock => ../cronlock
 	github.com/pawl-lock/pawl/etcdlock => ../etcdlock
 	github.com/pawl-lock/pawl/otel => ../otel
