@@ -52,7 +52,7 @@ func (p *Page) live(w http.ResponseWriter, r *http.Request) {
 }
 
 // update is the HTML of the parts that have changed. Each field becomes an event of its own, because a browser's parser
-// keeps tbody and tr only among their own kind, and the pages of earlier releases parse an event as a whole.
+// keeps tbody and tr only among their own kind, and the page parses an event as a whole.
 type update struct {
 	blocks, bodies, rows strings.Builder
 }

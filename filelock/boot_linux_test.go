@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"syscall"
 	"testing"
 	"time"
 
@@ -47,35 +46,6 @@ func TestContainerWithOwnBootID(t *testing.T) {
 				}
 			}
 		})
-	}
-}
-
-// Versions of pawl run with a SQLite database as their default do not exclude this one.
-func TestDefaultBesideTheSQLiteDefault(t *testing.T) {
-	state := t.TempDir()
-	t.Setenv("XDG_STATE_HOME", state)
-	db := state + "/pawl/locks.db"
-	if _, err := filelock.Default(); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := os.Create(db); err == nil {
-		t.Fatal("VIOLATION: an old version can create its database")
-	}
-	os.Remove(db)
-	f, err := os.Create(db)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer f.Close()
-	if _, err := filelock.Default(); err != nil {
-		t.Errorf("with an unused database: %v", err)
-	}
-	const ofdSetLock = 37 // conflicts like another process's lock
-	if err := syscall.FcntlFlock(f.Fd(), ofdSetLock, &syscall.Flock_t{Type: syscall.F_RDLCK}); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := filelock.Default(); !errors.Is(err, driver.ErrInvalid) {
-		t.Errorf("VIOLATION: while the database is open: %v, want ErrInvalid", err)
 	}
 }
 

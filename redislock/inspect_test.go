@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
@@ -81,5 +82,39 @@ func TestDescriptionBelongsToItsLock(t *testing.T) {
 				t.Errorf("%s: %+v, %v", name, r, err)
 			}
 		}
+	}
+}
+
+// In Redisson's layout the descriptions are in a key of their own. The test lets a day pass by shortening its TTL.
+func TestDescriptionLastsAsLongAsItsHold(t *testing.T) {
+	t.Parallel()
+	const week = 7 * 24 * time.Hour
+	s, raw := start(t)
+	d := locktest.Open(t, s.URL+"?layout=redisson", nil)
+	wantDescribed := func(a *contender, what string, length time.Duration) {
+		t.Helper()
+		if left := number(t, raw, "PTTL", "pawl:java:{"+a.r.Name+"}:who"); left < length.Milliseconds() {
+			t.Errorf("%s: %s lasts %v, but its description %d ms", a.r.Kind, what, length, left)
+		}
+		if r, err := d.Inspect(t.Context(), a.r.Name); err != nil || len(r.Holds) != 1 || r.Holds[0].Who != a.r.Who {
+			t.Errorf("%s: %s: %+v, %v", a.r.Kind, what, r, err)
+		}
+	}
+
+	for _, kind := range []driver.Kind{driver.Exclusive, driver.Fair, driver.Read, driver.Write, driver.Permits} {
+		a := newContender(t, d, kind, kind.String()).get()
+		do(t, raw, "PEXPIRE", "pawl:java:{"+a.r.Name+"}:who", ms(a.r.TTL/2))
+		if err := a.renew(); err != nil {
+			t.Fatal(err)
+		}
+		wantDescribed(a, "the renewed hold", a.r.TTL)
+
+		if kind.Shared() { // Its minimum hold has no description.
+			continue
+		}
+		if err := d.Release(t.Context(), a.r.Hold, driver.End{Keep: week}); err != nil {
+			t.Fatal(err)
+		}
+		wantDescribed(a, "the minimum hold", week)
 	}
 }

@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
@@ -125,10 +124,9 @@ type sqliteTx struct {
 	began state.Moment
 	state sqliteState
 
-	rebooted bool     // it has converted the rows of an earlier boot, and done nothing else
-	durable  bool     // the commit must be flushed before it is acknowledged
-	notified []string // processes
-	err      error    // of the first write that failed
+	rebooted bool  // it has converted the rows of an earlier boot, and done nothing else
+	durable  bool  // the commit must be flushed before it is acknowledged
+	err      error // of the first write that failed
 }
 
 // sqliteState is the row of the state table.
@@ -176,9 +174,6 @@ func (q *sqlite) commit(ctx context.Context, tx *sqliteTx, f func() error) error
 	}
 
 	q.joined.Store(true)
-	for _, process := range tx.notified {
-		q.wakeEarlierRelease(process)
-	}
 	if tx.durable {
 		return fault.AfterWrite(q.flush())
 	}
@@ -247,9 +242,6 @@ func (tx *sqliteTx) put(ctx context.Context, r *record, contents string) error {
 	}
 	tx.protectToken(r.Last)
 	tx.durable = tx.durable || r.Durable
-	for _, n := range r.Notifications {
-		tx.notified = append(tx.notified, n.Process)
-	}
 	return tx.err
 }
 
@@ -283,20 +275,4 @@ func (q *sqlite) flush() error {
 	}
 	defer wal.Close()
 	return wal.Sync()
-}
-
-// wakeEarlierRelease notifies a waiting process of an earlier release, which watches a file beside the database instead
-// of polling. Otherwise it would miss its grace period. For other processes there is no such file.
-func (q *sqlite) wakeEarlierRelease(process string) {
-	if strings.ContainsAny(process, `/\`) {
-		return
-	}
-	path := q.path + "-bell-" + process
-	if info, err := os.Lstat(path); err != nil || !info.Mode().IsRegular() {
-		return
-	}
-	if f, err := os.OpenFile(path, os.O_WRONLY, 0); err == nil {
-		f.WriteString(".")
-		f.Close()
-	}
 }

@@ -31,14 +31,11 @@ function tick() {
     p.value = Math.max(0, (p.dataset.until - now) / 1000)
 }
 
-// parse returns the elements of a message. Replicas up to 44f2e5f7 send parts of the table after other elements, where
-// the parser would drop their tags, so each is parsed separately.
+// parse returns the elements of a message.
 function parse(message) {
-  return message.split(/(<tbody id=.*?<\/tbody>|<tr id=.*?<\/tr>)/s).flatMap(html => {
-    const template = document.createElement('template')
-    template.innerHTML = html
-    return [...template.content.children]
-  })
+  const template = document.createElement('template')
+  template.innerHTML = message
+  return [...template.content.children]
 }
 
 // identity is the same for two versions of a node. A link is known by its target, and a row by its id or first cell.

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -161,9 +160,6 @@ func TestBothLibrariesStoreTheSameKeys(t *testing.T) {
 		keys, _ := raw.Keys(t.Context(), "*").Result()
 		slices.Sort(keys)
 		for _, k := range keys {
-			if strings.HasPrefix(k, "pawl:client:") { // written in the background
-				continue
-			}
 			what := raw.Type(t.Context(), k).Val()
 			switch what {
 			case "hash":

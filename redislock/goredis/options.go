@@ -48,8 +48,7 @@ type Options = struct {
 	// names. If the clients of a name differ in this, its tokens rise only while the server's clock is not set back.
 	NoMerging bool
 
-	// Logger gets one warning when the server turns out to allow no messages, and one if processes of stored format 1
-	// have used it. Default slog.Default().
+	// Logger gets one warning when the server turns out to allow no messages. Default slog.Default().
 	Logger *slog.Logger
 }
 

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"regexp"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -50,16 +49,6 @@ func equalsFresh(t *testing.T, ctx context.Context, what string) {
 	})
 }
 
-// withOldScript serves the script of a page that was opened before an upgrade.
-func withOldScript(page http.Handler) http.Handler {
-	mux := http.NewServeMux()
-	mux.Handle("/", page)
-	mux.HandleFunc("/page.js", func(w http.ResponseWriter, r *http.Request) {
-		http.ServeFile(w, r, "testdata/page-44f2e5f7.js")
-	})
-	return mux
-}
-
 // withoutFlush is a middleware whose ResponseWriter has neither Flush nor Unwrap, as many that log requests.
 func withoutFlush(page http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -91,14 +80,6 @@ func (w filtered) Write(update []byte) (int, error) {
 	return len(update), err
 }
 
-// asOldReplica is a model of the stream of 44f2e5f7, in which an update is one event that ends with the label.
-func asOldReplica(update string) (string, error) {
-	joined := strings.ReplaceAll(update, "\n\ndata: ", "")
-	return labelAndRest.ReplaceAllString(joined, "$2$1"), nil
-}
-
-var labelAndRest = regexp.MustCompile(`(<span id="fresh">.*?</span>)(.*)`)
-
 func TestOpenPagesEqualFreshOnes(t *testing.T) {
 	t.Parallel()
 	main, orders := newStage(t), newStage(t)
@@ -114,8 +95,6 @@ func TestOpenPagesEqualFreshOnes(t *testing.T) {
 		"second page": url + "?store=orders-db&in=order:&from=50",
 		"lock":        url + "lock?store=redis-main&name=stock",
 		"job":         url + "job?store=redis-main&name=report",
-		"old script":  serve(t, withOldScript(page)),
-		"old replica": serve(t, withStream(page, asOldReplica)),
 		"no flush":    serve(t, withoutFlush(page)),
 	} {
 		windows[name] = window(t, chromium, address)

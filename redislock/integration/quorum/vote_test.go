@@ -38,15 +38,6 @@ func settledServers(t testing.TB, n int) []*redistest.Server {
 	return all
 }
 
-// openMember opens a driver whose first attempt is like any other: no check for stored format 1 follows it.
-func openMember(t *testing.T, s *redistest.Server) *redislock.Driver {
-	d := locktest.Open(t, s.URL, nil)
-	if _, err := d.NeedsMigration(t.Context(), "orders"); err != nil {
-		t.Fatal(err)
-	}
-	return d
-}
-
 // castVote requests a member's vote for a name.
 func castVote(t *testing.T, d driver.Driver, name, id string, b *ballot.Ballot) (driver.Grant, error) {
 	h := driver.Hold{Kind: driver.Exclusive, Name: name, ID: id, TTL: time.Minute, Permits: 1}
@@ -61,7 +52,7 @@ func castVote(t *testing.T, d driver.Driver, name, id string, b *ballot.Ballot) 
 func TestMemberTakesOnlySafeOffers(t *testing.T) {
 	t.Parallel()
 	s := settledServers(t, 1)[0]
-	d := openMember(t, s)
+	d := locktest.Open(t, s.URL, nil)
 	const second, hour = int64(1e6), int64(3600e6)
 	const voted = "%[1]d+%[1]d"
 	for _, c := range []struct {
@@ -128,7 +119,7 @@ func TestMemberTakesOnlySafeOffers(t *testing.T) {
 func TestLateRaiseAdmitsNoLowerOffer(t *testing.T) {
 	t.Parallel()
 	s := settledServers(t, 1)[0]
-	d := openMember(t, s)
+	d := locktest.Open(t, s.URL, nil)
 	check := func(err error) {
 		t.Helper()
 		if err != nil {
@@ -157,7 +148,7 @@ func TestLateRaiseAdmitsNoLowerOffer(t *testing.T) {
 func TestMergedVotes(t *testing.T) {
 	t.Parallel()
 	s := settledServers(t, 1)[0]
-	d := openMember(t, s)
+	d := locktest.Open(t, s.URL, nil)
 	const names, rivals = 30, 3
 	ahead := time.Now().Add(time.Hour).UnixMicro()
 	for i := 0; i < names; i += 2 {

@@ -1,5 +1,5 @@
-// Package format1 reads the keys of stored format 1, whose processes do not exclude current ones. [Layout.Used] finds
-// such processes, and [Layout.Migrate] copies what they stored.
+// Package format1 reads the keys of stored format 1. [Layout.Used] finds them, and [Layout.Migrate] copies what they
+// hold to the current keys.
 //
 // These keys matter. N is the prefix and the name; {N} is :N if N contains a brace. All of them expire.
 //

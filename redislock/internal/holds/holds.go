@@ -52,7 +52,7 @@ type Layout interface {
 	Waiting(r *driver.Request) Waiting
 
 	// Holder returns who is behind the owner that a refusal names. who is the description stored with the hold, or "".
-	Holder(ctx context.Context, r *driver.Request, owner, who string) driver.HeldBy
+	Holder(r *driver.Request, owner, who string) driver.HeldBy
 }
 
 // Attempt is what a layout needs to know about one attempt, besides its request.

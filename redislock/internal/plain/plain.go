@@ -195,6 +195,6 @@ func (l *layout) Waiting(r *driver.Request) holds.Waiting {
 	return holds.Waiting{Channels: all[len(all)-1:]}
 }
 
-func (l *layout) Holder(_ context.Context, r *driver.Request, value, _ string) driver.HeldBy {
+func (l *layout) Holder(r *driver.Request, value, _ string) driver.HeldBy {
 	return driver.HeldBy{Hold: driver.Hold{Kind: driver.Exclusive, Name: r.Name, ID: owner(value), Permits: 1}}
 }

@@ -63,8 +63,8 @@ const redissonWatchdog = 30 * time.Second
 // Whether a mutex keeps the order of its waiters even if they poll.
 const ordered, unordered = true, false
 
-func mutexForm(kind string, order bool, keys func(name, string) []string) *form {
-	return &form{acquire: acquireMutex, release: releaseMutex, keys: keys, kind: kind, ordered: order,
+func mutexForm(kind string, order bool) *form {
+	return &form{acquire: acquireMutex, release: releaseMutex, keys: mutexKeys, kind: kind, ordered: order,
 		renewAs: "hash", renewKeys: []int{0}}
 }
 
@@ -75,10 +75,10 @@ func sharedForm(kind string, weight, limit int) *form {
 
 // ownForms are those of pawl's own layout.
 var ownForms = [1 << 8]*form{
-	driver.Exclusive: mutexForm("", unordered, mutexKeys),
-	driver.Fair:      mutexForm("", ordered, mutexKeys),
-	driver.Leader:    mutexForm("leader", ordered, mutexKeys),
-	driver.Once:      mutexForm("once", unordered, mutexKeys),
+	driver.Exclusive: mutexForm("", unordered),
+	driver.Fair:      mutexForm("", ordered),
+	driver.Leader:    mutexForm("leader", ordered),
+	driver.Once:      mutexForm("once", unordered),
 	driver.Read:      sharedForm("read", 1, all),
 	driver.Write:     sharedForm("read", all, all),
 	driver.Permits:   sharedForm("permits", 0, 0),
@@ -86,16 +86,17 @@ var ownForms = [1 << 8]*form{
 
 // redissonForms are those of Redisson's layout. Elections and onces are as in pawl's own.
 var redissonForms = [1 << 8]*form{
-	driver.Exclusive: mutexForm("", unordered, redissonMutexKeys),
+	driver.Exclusive: {acquire: acquireMutex, release: releaseMutex, keys: redissonMutexKeys,
+		renewAs: "redisson", renewKeys: []int{0, 4}},
 	driver.Fair: {acquire: acquireFair, release: releaseMutex, keys: redissonMutexKeys,
 		alive:   15 * time.Second, // Redisson cannot tell that a waiter is dead
-		renewAs: "hash", renewKeys: []int{0}},
+		renewAs: "redisson", renewKeys: []int{0, 4}},
 	driver.Read: {acquire: acquireRW, release: releaseRW, keys: redissonRWKeys, kind: "read", weight: 1,
-		maxTTL: redissonWatchdog, renewAs: "read", renewKeys: []int{0, 8, 7}, raiseKey: 8},
+		maxTTL: redissonWatchdog, renewAs: "read", renewKeys: []int{0, 8, 7, 4}, raiseKey: 8},
 	driver.Write: {acquire: acquireRW, release: releaseRW, keys: redissonRWKeys, kind: "write", weight: all,
-		renewAs: "hash", suffix: ":write", renewKeys: []int{0}},
+		renewAs: "redisson", suffix: ":write", renewKeys: []int{0, 4}},
 	driver.Permits: {acquire: acquirePermits, release: releasePermits, keys: redissonSemaphoreKeys, kind: "permits",
-		renewAs: "permits", renewKeys: []int{0, 5, 7, 8}, raiseKey: 5},
+		renewAs: "permits", renewKeys: []int{0, 5, 7, 8, 4}, raiseKey: 5},
 }
 
 // The keys of each form, in the order of request.keys in lua/lib/request.lua.

@@ -76,9 +76,6 @@ func derived(key string) bool {
 		strings.Trim(key[open+i+len(":rwlock_timeout:"):], "0123456789") == ""
 }
 
-// clientKey and a client's UUID are, behind the prefix, the key that says who that is.
-const clientKey = "client:"
-
 // permitNames returns the names of the permits of a hold in Redisson's layout: 16 bytes each. A permit of another
 // client is known by its own name alone, in hex.
 func permitNames(id string, n int) []string {

@@ -183,7 +183,6 @@ func TestShortcutsLeaveTheSameResultsAndKeys(t *testing.T) {
 			c := newScenario(t, client, without)
 			defer c.d.Close()
 			c.do("FLUSHALL")
-			c.d.NeedsMigration(t.Context(), "a") // so that no acquisition is followed by this check
 			c.do(setUp...)
 			c.run()
 			return c.log

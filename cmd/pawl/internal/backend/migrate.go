@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/internal/drivers/migration"
-	"github.com/pawl-lock/pawl/redislock"
 )
 
 // Migrate copies the data of stored format 1 on the Redis at raw, on each member of a quorum, or in its default
@@ -43,41 +42,4 @@ func Migrate(ctx context.Context, raw, prefix string, timeout time.Duration, dry
 		}
 	}
 	return err
-}
-
-// NeedsMigration is that of redislock for a majority of the members, which overlaps that of any old hold.
-func (q quorum) NeedsMigration(ctx context.Context, name string) (bool, error) {
-	type result struct {
-		needed bool
-		err    error
-	}
-	results := make(chan result, len(q.members))
-	for _, m := range q.members {
-		go func() {
-			var r result
-			var d *redislock.Driver
-			d, r.err = m.(*member).get(ctx)
-			if r.err == nil {
-				r.needed, r.err = d.NeedsMigration(ctx, name)
-			}
-			results <- r
-		}()
-	}
-	var err error
-	missing := len(q.members)/2 + 1
-	for range q.members {
-		r := <-results
-		if r.needed {
-			return true, nil
-		}
-		if r.err != nil {
-			err = r.err
-			continue
-		}
-		missing--
-		if missing == 0 {
-			return false, nil
-		}
-	}
-	return false, err
 }

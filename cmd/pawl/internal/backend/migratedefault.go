@@ -22,15 +22,10 @@ func migrateDefault(ctx context.Context, raw string, dryRun bool, report func(mi
 	if given, _ := directory(raw); err != nil || given != dir {
 		return errors.ErrUnsupported
 	}
-	// Beside a default directory in /var/tmp, anybody could have put a file.
+	// Beside a default directory in /var/tmp, anybody could have put a file. A directory of that name is no database.
 	path := filepath.Join(filepath.Dir(dir), "locks.db")
 	if info, err := os.Stat(path); path != dir+".db" || errors.Is(err, fs.ErrNotExist) || err == nil && info.IsDir() {
 		return nil
-	}
-	if !dryRun {
-		if _, err := filelock.Default(); err != nil { // an old process is running
-			return err
-		}
 	}
 	db, err := readDatabase(ctx, path)
 	if errors.Is(err, sqllock.ErrNoTables) {
@@ -51,7 +46,7 @@ func migrateDefault(ctx context.Context, raw string, dryRun bool, report func(mi
 // ErrOldDatabase means that the default database of stored format 1 exists and cannot be read.
 var ErrOldDatabase = errors.New("cannot read the old database")
 
-// readDatabase reads a copy of a database, because pawl run refuses to start while any process has the original open.
+// readDatabase reads a copy of a database, because opening the original would apply its write-ahead log, and so change it.
 func readDatabase(ctx context.Context, path string) (db migration.Database, err error) {
 	tmp, err := os.MkdirTemp("", "pawl-migrate-")
 	if err != nil {

@@ -101,7 +101,7 @@ func (g *globals) examine(ctx context.Context, t target, ttl time.Duration) ([]d
 	if backend.Unused(err) {
 		l.Warn("directory", "nothing, if this is the right path: the first pawl run creates it",
 			"%s does not exist", t)
-		check(func(ctx context.Context) { g.examineOldVersions(ctx, &l, t) })
+		check(func(ctx context.Context) { g.examineMigration(ctx, &l, t) })
 		e.obstacle = "the directory does not exist, and doctor creates none: the first pawl run does"
 		return l, e
 	}
@@ -131,7 +131,7 @@ func (g *globals) examine(ctx context.Context, t target, ttl time.Duration) ([]d
 		check(func(ctx context.Context) { l = append(l, backend.ExamineLayout(ctx, e.url, ttl)...) })
 	}
 	ctx = forwrite.Context(ctx) // The remaining checks are about the primary too.
-	check(func(ctx context.Context) { g.examineOldVersions(ctx, &l, t) })
+	check(func(ctx context.Context) { g.examineMigration(ctx, &l, t) })
 	if inspector != nil && !backend.Unused(probeErr) { // Examine reports missing tables
 		check(func(ctx context.Context) { examineLatency(ctx, &l, inspector, ttl) })
 		if probeErr == nil {

@@ -4,19 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/backend"
-	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/drivers/checkup"
 	"github.com/pawl-lock/pawl/internal/drivers/migration"
-)
-
-const (
-	oldVersions = "processes that write stored format 1 have used this backend, and do not exclude current ones"
-	oldRemedy   = "stop or upgrade them, and then run pawl migrate with the same backend and prefix"
 )
 
 func newMigrate(g *globals) *cobra.Command {
@@ -24,10 +17,9 @@ func newMigrate(g *globals) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "migrate",
 		Short: "Copy the locks' data from stored format 1 to the current one",
-		Long: `Copy the Once results, ticks, minimum holds and token floors that the earliest
-version of pawl has stored, in format 1, to where this version reads them. You
-need this only if pawl doctor says so. It does not create or change SQL tables:
-see pawl schema.
+		Long: `Copy the Once results, ticks, minimum holds and token floors that are stored in
+format 1 to where this version reads them. You need this only if pawl doctor
+says so. It does not create or change SQL tables: see pawl schema.
 
 It works on Redis, on each member of a quorum, or without a backend, from the old
 default database to the default directory. Stop the old processes first. Nothing
@@ -80,8 +72,8 @@ func (g *globals) migrate(ctx context.Context, t target, dryRun bool, report fun
 	return backend.Migrate(ctx, url, t.prefix, g.timeout, dryRun, report)
 }
 
-// examineOldVersions fails if a dry run finds anything to migrate. Other checks report a backend that cannot be read.
-func (g *globals) examineOldVersions(ctx context.Context, l *checkup.List, t target) {
+// examineMigration fails if a dry run finds anything to migrate. Other checks report a backend that cannot be read.
+func (g *globals) examineMigration(ctx context.Context, l *checkup.List, t target) {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	found := false
@@ -93,23 +85,9 @@ func (g *globals) examineOldVersions(ctx context.Context, l *checkup.List, t tar
 		}
 	})
 	if found {
-		l.Fail("older versions", oldRemedy, oldVersions)
+		l.Fail("migration", "stop the processes that have written it, and run pawl migrate with the same backend and prefix",
+			"this backend has data in stored format 1, which this version does not read")
 	} else if errors.Is(err, backend.ErrOldDatabase) {
-		l.Fail("older versions", "repair the file and run pawl migrate, or delete it", "%s", oneLine.Replace(err.Error()))
-	}
-}
-
-// warnOldVersions warns if processes of an older version may hold name at the same time.
-func (g *globals) warnOldVersions(ctx context.Context, d driver.Driver, name string) {
-	r, ok := d.(interface {
-		NeedsMigration(context.Context, string) (bool, error)
-	})
-	if !ok {
-		return
-	}
-	ctx, stop := context.WithTimeout(ctx, time.Second)
-	defer stop()
-	if needed, _ := r.NeedsMigration(ctx, name); needed { // the acquisition reports an unreachable server
-		g.log.alert(oldVersions + ": " + oldRemedy)
+		l.Fail("migration", "repair the file and run pawl migrate, or delete it", "%s", oneLine.Replace(err.Error()))
 	}
 }

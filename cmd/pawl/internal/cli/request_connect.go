@@ -29,7 +29,6 @@ func (r *request) connect(signals <-chan os.Signal) (driver.Driver, error) {
 	if err != nil {
 		return nil, err
 	}
-	r.g.warnOldVersions(ctx, d, r.name)
 	go r.g.warnQuorum(d) // while waiting for the lock
 	return d, nil
 }

@@ -1,13 +1,12 @@
 -- Looks for use of format 1 since the last migration. It writes nothing.
 -- KEYS 1 a key of the current format in the slot of the name
 -- ARGV 1 pawl_clock: ("" in a cluster), 2 the key "migrated", then of the name: 3 pawl_token:, 4 pawl_lock:,
---      5 pawl_permits:, 6 the lock, 7 "1" if no violation may be recorded
+--      5 pawl_permits:, 6 the lock
 -- Replies "denied", "used", the ID of a holder that may be of format 1, or "".
 --
 -- The keys of format 1 are not declared. The user may lack the privilege to read them, and a proxy or a cluster would
 -- refuse them in one request with the name. What this server does not have or does not allow is not seen.
-local clock, marker, token, lock, permits, main, quiet = unpack(ARGV)
-if quiet == '1' and not redis.acl_check_cmd then return 'denied' end
+local clock, marker, token, lock, permits, main = unpack(ARGV)
 
 local function allowed(key) -- Redis 7 can tell without recording a violation
   return not redis.acl_check_cmd or redis.acl_check_cmd('GET', key)

@@ -89,6 +89,7 @@ local function keep(k, r)
   import('keys').expire(k.lock, r.keep)
   announceKept(k)
   if not k.fairQueue then return end
+  import('holders').outlive(k.details, r.keep)
   local redisson = import('redisson')
   redisson.publish(redisson.lockChannel(k), '0')
 end

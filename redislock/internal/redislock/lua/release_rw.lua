@@ -23,6 +23,7 @@ local function releaseWrite()
   if r.keep then
     redis.call('HSET', k.lock, r.id .. ':kept:write', '1')
     import('keys').expire(k.lock, r.keep)
+    holders.outlive(k.details, r.keep)
     queue.notifyHead(k)
     redisson.publish(channel, '1')
     return 1

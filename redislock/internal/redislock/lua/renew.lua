@@ -2,8 +2,10 @@
 -- ARGV and KEYS of one hold after the other:
 --   "hash", field, ttl                         lock
 --   "shared", ID, ttl                          lock, expiries
---   "read", ID, ttl                            lock, readHold, tokens
---   "permits", ID, ttl, count, their names     lock, permits, tokens, ownPermits
+-- and in Redisson's layout:
+--   "redisson", field, ttl                     lock, details
+--   "read", ID, ttl                            lock, readHold, tokens, details
+--   "permits", ID, ttl, count, their names     lock, permits, tokens, ownPermits, details
 -- Replies a string with "1" or "0" (not held) for each.
 local extend, day = import('keys').extend, 86400000
 
@@ -41,16 +43,23 @@ function renew.shared(id, ttl)
   return true
 end
 
+function renew.redisson(field, ttl)
+  local held, details = renew.hash(field, ttl), keys(1)
+  if held then import('holders').outlive(details, ttl) end
+  return held
+end
+
 function renew.read(id, ttl)
-  local lock, readHold, tokens = keys(3)
+  local lock, readHold, tokens, details = keys(4)
   if redis.pcall('HEXISTS', lock, id) ~= 1 or redis.call('EXISTS', readHold) == 0 then return false end
   local holds = import('readers').keys({lock = lock, readHold = readHold}, id, id)
   for _, key in ipairs({lock, tokens, unpack(holds)}) do extend(key, ttl) end
+  import('holders').outlive(details, ttl)
   return true
 end
 
 function renew.permits(id, ttl)
-  local lock, permits, tokens, ownPermits = keys(4)
+  local lock, permits, tokens, ownPermits, details = keys(5)
   local names = {args(tonumber((args(1))))}
   if not import('keys').free(lock) then return false end
   for _, name in ipairs(names) do
@@ -62,7 +71,7 @@ function renew.permits(id, ttl)
     redis.call('ZADD', permits, 'XX', 'GT', expiry, name)
     redis.call('ZADD', ownPermits, 'XX', 'GT', expiry, id .. '/' .. i)
   end
-  for _, key in ipairs({lock, permits, tokens, ownPermits}) do
+  for _, key in ipairs({lock, permits, tokens, ownPermits, details}) do
     local left = redis.call('PTTL', key)
     if left > 0 and left < ttl + day / 2 then extend(key, ttl + day) end
   end

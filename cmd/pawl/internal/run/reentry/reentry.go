@@ -40,10 +40,10 @@ type Info struct {
 	Token int64  `json:"token"` // 0: none
 	TTL   int64  `json:"ttl_ms"`
 
-	// Fingerprint tells apart backends that are spelled in the same way. It is empty in offers of older versions.
+	// Fingerprint tells apart backends that are spelled in the same way. It is empty if the spelling is enough.
 	Fingerprint string `json:"fingerprint,omitempty"`
 
-	// The inode numbers of the offer file and of the holder's pipe. Both are 0 in offers of older versions.
+	// The inode numbers of the offer file and of the holder's pipe.
 	Inode uint64 `json:"inode,omitempty"`
 	Pipe  uint64 `json:"pipe,omitempty"`
 }
@@ -60,7 +60,7 @@ var (
 // An entry of Variable has one of these prefixes before its key.
 const (
 	prefix       = "pawl-run-"
-	noFilePrefix = "pawl-no-file-" // older versions ignore it
+	noFilePrefix = "pawl-no-file-"
 )
 
 // key identifies a lock and its backend. It is part of the file's name, so that an offer is recognized even after its
@@ -177,7 +177,7 @@ func (o *Offer) Close() {
 type Joiner struct {
 	Info
 	f    *os.File
-	pipe int // descriptor of the holder's pipe; -1: none
+	pipe int // descriptor of the holder's pipe
 }
 
 // Find returns the innermost offer of a lock for which accept returns true, or nil if there is none. fds are the
@@ -231,21 +231,20 @@ func open(path string, fds []int) (*Joiner, error) {
 		f.Close()
 		return nil, ErrUnproven
 	}
-	t := &Joiner{f: f, pipe: -1}
+	t := &Joiner{f: f}
 	b := make([]byte, 4096)
 	n, _ := f.ReadAt(b, 0)
 	if n < stampSize || json.Unmarshal(b[stampSize:n], &t.Info) != nil || t.TTL < 1 {
 		f.Close()
 		return nil, fmt.Errorf("%s is not a lock offer", path)
 	}
-	if t.Pipe != 0 {
-		i := slices.IndexFunc(fds, func(fd int) bool { return isPipe(fd) && inode(fd) == t.Pipe })
-		if i < 0 || inode(int(f.Fd())) != t.Inode { // the latter is a copy of the file
-			f.Close()
-			return nil, ErrUnproven
-		}
-		t.pipe = fds[i]
+
+	i := slices.IndexFunc(fds, func(fd int) bool { return isPipe(fd) && inode(fd) == t.Pipe })
+	if i < 0 || inode(int(f.Fd())) != t.Inode { // the latter is a copy of the file
+		f.Close()
+		return nil, ErrUnproven
 	}
+	t.pipe = fds[i]
 	return t, nil
 }
 
@@ -267,7 +266,7 @@ func (t *Joiner) TryLock(shared bool) bool {
 
 // Until returns the lease's deadline, or 0 if the offer has ended.
 func (t *Joiner) Until() int64 {
-	if t.pipe >= 0 && hungUp(t.pipe) {
+	if hungUp(t.pipe) {
 		return 0
 	}
 	b := make([]byte, stampSize)

@@ -1,21 +1,26 @@
 -- The description of each holder, written in the same step as its hold.
 --
 -- In pawl's own layout it is a field of the lock, without a colon, which would make it an owner. Redisson counts the
--- fields of its locks, so there it is in k.details, which lives for a day longer than the last hold that was granted.
-local holders = {}
+-- fields of its locks, so there it is in k.details, which outlives each hold by half a day or more.
+local holders, day = {}, 86400000
 
 -- field returns where the description is. A lock with one holder has one field, so that expired holds leave nothing.
 local function field(k, id, shared)
   return k.permits and k.details or k.lock, shared and 'who ' .. string.gsub(id, ':', '.') or 'who'
 end
 
+-- outlive lets k.details of Redisson's layout outlive a hold that lasts ttl ms. Most renewals need no write for that.
+function holders.outlive(details, ttl)
+  if redis.call('PTTL', details) < ttl + day / 2 then import('keys').expire(details, ttl + day) end
+end
+
 function holders.set(k, r, shared)
   local key, name = field(k, r.id, shared)
   redis.call('HSET', key, name, k.permits and r.id .. ' ' .. r.who or r.who)
-  if k.permits then import('keys').extend(key, r.ttl + 86400000) end
+  if k.permits then holders.outlive(key, r.ttl) end
 end
 
--- get returns the description, or false: the hold is of an older version of pawl, or of another client.
+-- get returns the description, or false: the hold has none, like those of other clients.
 function holders.get(k, id, shared)
   id = string.gsub(id, ':kept$', '')
   local text = redis.call('HGET', field(k, id, shared))

@@ -1,6 +1,6 @@
 -- In Redisson's layout each read hold has a key with its TTL, and a release derives those of the other readers from
 -- the lock's key. A hook that prefixes keys turns the one that pawl names, k.readHold, into another: "p{N}:…" instead of
--- "{pN}:…". A reader then has both, so that Redisson and earlier versions of pawl see it.
+-- "{pN}:…". A reader then has both, so that Redisson sees it.
 local readers = {}
 
 local function suffix(owner, i) return ':' .. owner .. ':rwlock_timeout:' .. i end

@@ -38,8 +38,8 @@ local function restoreExpiries(k)
   keys.extend(k.expiries, left + 1000)
 end
 
--- On Redis 7.2.0 to 7.2.4, earlier versions of pawl failed to add a weight that is a multiple of this. They left its
--- field without an expiry, and their cleanup subtracted it.
+-- In a lock that was stored on Redis 7.2.0 to 7.2.4, a weight that is a multiple of this may be missing from used, and
+-- its field may have no expiry.
 local round = 100000000
 
 -- suspect reports whether used may be too low. For a read-write lock the number of holds shows that. In a large
