@@ -196,8 +196,8 @@ func (t *target) claimAsMutex(ctx context.Context) (*Lease, error) {
 	return l, err
 }
 
-// heldAsMutex reports whether err may say that a tick is a held mutex, which is how the first release of package
-// cronlock records a run.
+// heldAsMutex reports whether err may say that a tick is a held mutex, which is how a run may have been
+// stored.
 func heldAsMutex(err error) bool {
 	if e, ok := errors.AsType[*driver.MismatchError](err); ok && e.Have != 0 {
 		return e.Have.Family() == driver.Exclusive

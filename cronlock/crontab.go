@@ -11,8 +11,8 @@ import (
 	"github.com/robfig/cron/v3"
 )
 
-// parseCrontab parses five fields or a nickname. An expression that robfig/cron accepts is never rewritten, so its
-// ticks are those of earlier releases.
+// parseCrontab parses five fields or a nickname. An expression that robfig/cron accepts is never rewritten, because
+// all nodes of a job must compute the same ticks, also during an upgrade.
 func parseCrontab(fields []string) (*cron.SpecSchedule, error) {
 	parsed, err := cron.ParseStandard(strings.Join(fields, " "))
 	if err != nil {

@@ -139,7 +139,7 @@ func TestScheduleWithSecondsIsAPlan(t *testing.T) {
 	})
 }
 
-// Earlier releases passed the expression to robfig/cron unchanged, and their processes must agree on the ticks.
+// All nodes of a job must agree on the ticks, so those of an expression that robfig/cron accepts must never change.
 func TestTicksOfRobfigAreKept(t *testing.T) {
 	values := strings.Fields("* ? 0 1 +1 3 6 7 sun fri SAT")
 	var weekdays []string
@@ -163,7 +163,7 @@ func TestTicksOfRobfigAreKept(t *testing.T) {
 				if err != nil {
 					t.Error(err)
 				} else if days(p) != days(old) {
-					t.Errorf("VIOLATION: %q is due on %s, but in earlier releases on %s", spec, days(p), days(old))
+					t.Errorf("VIOLATION: %q is due on %s, but for robfig/cron on %s", spec, days(p), days(old))
 				}
 			}
 		}

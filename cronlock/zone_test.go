@@ -2,7 +2,6 @@ package cronlock_test
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"strings"
 	"testing"
@@ -11,7 +10,6 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/cronlock"
-	"github.com/pawl-lock/pawl/internal/client/plan"
 	"github.com/pawl-lock/pawl/memlock"
 )
 
@@ -113,11 +111,6 @@ func TestZoneIsSharedWithEarlierReleases(t *testing.T) {
 		for range 10 {
 			m.runs("Europe/Berlin")
 			m.isRefused("UTC", "the job in UTC+01:00 (UTC+02:00 in July)")
-		}
-		var offsets [2]int // as 924b26fb decodes them
-		err := json.Unmarshal(plan.EncodeZone(m.next("Europe/Berlin").Location()), &offsets)
-		if err != nil || offsets != [2]int{3600, 7200} {
-			t.Errorf("an earlier release reads %v, %v", offsets, err)
 		}
 	})
 }

@@ -35,7 +35,7 @@ func namespaceOf(kv clientv3.KV) (prefix string) {
 
 // ignoredNamespace returns the client's namespace if the driver's keys are outside it.
 //
-// The driver does not adopt it: processes of earlier versions, which ignore it too, would then use other keys.
+// The driver does not adopt it: the keys select the locks, so an upgrade would then give them two holders.
 func (d *Driver) ignoredNamespace() string {
 	if ns := namespaceOf(d.client.KV); !strings.HasPrefix(d.opts.Prefix, ns) {
 		return ns

@@ -54,8 +54,8 @@
 //     at most 30 s, the default, at a time. If you have lowered that setting, use no longer TTL for pawl's readers.
 //   - Redisson expires permits by the clock of its JVM. Keep that within a third of the TTL of the server's.
 //   - A semaphore that pawl creates stays, like Redisson's. Any key with an integer counts as a semaphore, and
-//     keeps its limit unless it has pawl's marker. Earlier versions of pawl wrote none: to change the limit of such a
-//     semaphore, resize it while it is in use, or delete it while it is not. The same holds after the marker was evicted.
+//     keeps its limit unless it has pawl's marker. To change the limit of a semaphore without one, as after an
+//     eviction of the marker, resize it while it is in use, or delete it while it is not.
 //   - Use a name as the same kind on both sides. pawl refuses another kind, and Redisson does not always. A waiter is not
 //     notified by a holder of another kind, and may wait for up to a TTL longer.
 //   - A hold has at most 256 permits.

@@ -113,7 +113,7 @@ func TestScriptsDoNotDependOnTheTypesOfNumbers(t *testing.T) {
 	}
 }
 
-// On Redis 7.2.0 to 7.2.4, earlier versions of pawl subtracted round weights that they had not added.
+// In a lock that was stored on Redis 7.2.0 to 7.2.4, round weights may be missing from the counter.
 func TestDamagedCounterAdmitsNoSecondHolder(t *testing.T) {
 	t.Parallel()
 	const writer, limit = 1_000_000_000, 300_000_000

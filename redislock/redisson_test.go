@@ -737,9 +737,9 @@ func TestRedissonReadersBehindAHookThatPrefixesKeys(t *testing.T) {
 		t.Errorf("VIOLATION: the key that Redisson reads was not renewed: %v", err)
 	}
 
-	do(t, raw, "DEL", derived) // earlier versions of pawl do not write it
+	do(t, raw, "DEL", derived) // a stored reader may lack it
 	newContender(t, d, driver.Read, "doc").get().release()
-	keepsWritersOut("doc", "a release beside a reader of an earlier version")
+	keepsWritersOut("doc", "a release beside a reader with one key")
 	reader.release()
 	newContender(t, d, driver.Write, "doc").get().release()
 	if keys := list(t, raw, "KEYS", "*rwlock_timeout*"); len(keys) > 0 {

@@ -11,7 +11,7 @@ import (
 )
 
 // Waiters queue at every member. Members in Redis and in memory order them by driver.Request.Arrival and then by ID, so
-// they agree. But a free member votes for the first request that reaches it, and other members and older clients have
+// they agree. But a free member votes for the first request that reaches it, and other members have
 // no Arrival. So several waiters can each get some votes, and none a majority. This file resolves such a split vote: the
 // waiter that the first working member voted for has priority and keeps its votes, and the others release theirs.
 // Clients that list the members in different orders fall back on the timeout of a kept vote.

@@ -29,7 +29,7 @@ type wire struct {
 	mute   bool          // requests arrive, responses do not come back
 	raises atomic.Int32
 
-	noArrival bool // requests lose their Arrival, as with an older client or another backend than Redis
+	noArrival bool // requests lose their Arrival, as with another backend than Redis
 }
 
 // member gives a wire the methods that Faulty does not have.

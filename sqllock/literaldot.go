@@ -8,7 +8,7 @@ import (
 )
 
 // This file reports that the dot in Options.Table has become a part of the tables' names: see conn.resolveTables. Clients
-// that do see the schema then have other locks. It refuses nothing, because released commits have created such tables.
+// that do see the schema then have other locks. It refuses nothing, because such tables may have users' data.
 
 const literalDotRemedy = "stop all programs that use these locks, create the schema, grant access to it, and drop the stray " +
 	`tables as "A table with a dot in its name" in docs/internals/rare-cases.md shows: an unquoted name drops the wrong ones`

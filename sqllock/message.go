@@ -26,7 +26,7 @@ const (
 	// pollPayload, with anything after it, tells the recipient to poll.
 	pollPayload = "?"
 
-	// timerPayload has the microseconds after which a waiter may acquire, and its ID. Earlier releases poll at once.
+	// timerPayload has the microseconds after which a waiter may acquire, and its ID.
 	timerPayload = pollPayload + "after %d %s"
 
 	maxPayload = 7000 // bytes; the server allows a little more

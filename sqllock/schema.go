@@ -177,7 +177,7 @@ func (t tableNames) placeholders() []string {
 	return []string{"{lock}", t.quote(names[0]), "{process}", t.quote(names[1]), "{state}", t.quote(names[2])}
 }
 
-// resolveTables decides what a dot in Options.Table means. Earlier releases made it part of the table's name, and their
+// resolveTables decides what a dot in Options.Table means. An existing table may have it in its name, and all
 // processes must find the same locks. So it separates a schema only if no table has the whole name and the schema
 // exists. final is false while no table exists, because either one may still be created.
 func (c *conn) resolveTables(ctx context.Context) (t tableNames, final bool, err error) {

@@ -25,7 +25,7 @@ CREATE TABLE IF NOT EXISTS {state} (
 	floor   INTEGER NOT NULL,           -- the largest token of all deleted rows
 	horizon INTEGER NOT NULL,           -- a bound on all tokens that survives a power loss
 	swept   INTEGER NOT NULL,           -- the time of the last write, to within a second
-	cursor  BLOB    NOT NULL            -- where the cleanup of an earlier release continues
+	cursor  BLOB    NOT NULL            -- not used
 ) STRICT;
 
 -- name: handshake

@@ -17,8 +17,8 @@ const eagerRows = 4 * listPage
 // reboot converts the rows to the clock of this boot.
 //
 // A large table consists of recorded results, and rewriting a million would take a minute. They can stay as they are:
-// this boot began later than theirs, so on its clock they expire late, never early. That is safe for earlier releases.
-// This one corrects them when it reads them, and knows them by their tokens. See [record.correctResult].
+// this boot began later than theirs, so on its clock they expire late, never early. That is safe.
+// The driver corrects them when it reads them, and knows them by their tokens. See [record.correctResult].
 func (tx *sqliteTx) reboot(ctx context.Context) error {
 	s := &tx.state
 	floor := max(s.floor, s.horizon)

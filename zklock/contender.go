@@ -260,9 +260,8 @@ func (c *contender) precheck(ctx context.Context) error {
 		return err
 	}
 
-	tickHasRun := c.adoptFormat2Tick(l)
 	dec := l.decide(c.kind, nil)
-	if tickHasRun || len(l.results) > 0 || dec.blocker == "" {
+	if len(l.results) > 0 || dec.blocker == "" {
 		return nil // results and semaphores are checked from inside the queue
 	}
 

@@ -37,35 +37,15 @@ func TestScheduleAfterRestart(t *testing.T) {
 	}
 }
 
-// Format 2 claims a tick as a mutex, and records its run as a minimum hold.
-func TestTicksOfFormat2(t *testing.T) {
+func TestResultLooksLikeAMutexToOtherClients(t *testing.T) {
 	t.Parallel()
 	conn, d := connect(t, server.Addr, time.Minute), open(t, url(server.Addr), nil)
-	name := fresh() + "@2026-01-02T03:04:05Z"
-	old, _ := acquire(t, d, request(driver.Exclusive, name, time.Minute))
-	waiter, err := d.Enter(t.Context(), waiting(request(driver.Once, name, time.Minute)))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := waiter.Try(t.Context(), 1); !errors.Is(err, driver.ErrHeld) {
-		t.Errorf("%sa tick that format 2 is running: %v", testkit.ViolationIf(err == nil), err)
-	}
-	if err := d.Release(t.Context(), old, driver.End{Keep: time.Minute}); err != nil {
-		t.Fatal(err)
-	}
-	_, waited := waiter.Try(t.Context(), 1)
-	_, tried := try(t, d, request(driver.Once, name, time.Minute))
-	if !errors.Is(waited, driver.ErrDone) || !errors.Is(tried, driver.ErrDone) {
-		t.Errorf("VIOLATION: a tick that format 2 has run: %v, %v", waited, tried)
-	}
-
-	// It must in turn see a mutex node in a result.
 	h, _ := acquire(t, d, request(driver.Once, fresh(), time.Minute))
 	if err := d.Release(t.Context(), h, driver.End{Keep: time.Minute}); err != nil {
 		t.Fatal(err)
 	}
 	if nodes := childrenOf(t, conn, "/locks/"+h.Name); len(nodes) != 1 || !strings.HasSuffix(nodes[0], "-lock-0000000000") {
-		t.Errorf("VIOLATION: format 2 does not count the result %q", nodes)
+		t.Errorf("VIOLATION: Curator does not count the result %q", nodes)
 	}
 }
 

@@ -100,8 +100,8 @@ var scheduleCases = []Case{
 		},
 	},
 	{
-		Name:     "a tick of an earlier release",
-		Sentence: "A tick that is held as a mutex, as the first cronlock recorded it, counts as run.",
+		Name:     "a tick that is stored as a mutex",
+		Sentence: "A tick that is held as a mutex, as stored format 1 has it, counts as run.",
 		with:     []driver.Kind{driver.Exclusive},
 		check: func(c *run) {
 			old, tick := c.node(pawl.Options{MinHold: time.Minute}), time.Now().UTC()

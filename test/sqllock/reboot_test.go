@@ -64,7 +64,7 @@ func TestRebootDoesNotRewriteEveryResult(t *testing.T) {
 	if n := count(t, "SELECT count(*) FROM rewritten"); n > results/2 {
 		t.Errorf("the first acquisition has written %d rows", n)
 	}
-	// Earlier releases trust the rows once the boot is theirs.
+	// Readers trust the row of a hold once the boot is theirs.
 	if count(t, "SELECT until FROM pawl_lock WHERE name = CAST('z held' AS BLOB)") != 0 {
 		t.Error("the row of a hold was not converted")
 	}

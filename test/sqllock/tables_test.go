@@ -73,7 +73,7 @@ func TestTablesConformance(t *testing.T) {
 	}
 }
 
-// The tables and rows are those of commit 6ad6850, which are also those of sqlite-jdbc and of SQLite's datetime().
+// The tables and rows are those of stored format 1, which are also those of sqlite-jdbc and of SQLite's datetime().
 func TestTablesStoredFormat(t *testing.T) {
 	t.Parallel()
 	const holder = "1f0c2b9e-7c1d-4f6a-9a57-0d2f8d3c1b11:7#1764531000000000 orders@web-3"

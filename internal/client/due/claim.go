@@ -120,7 +120,7 @@ func mayBeFinished(now time.Time, h *history.History, tick time.Time) bool {
 		return !h.ListsRunsOf(tick, now)
 	}
 	switch last.Outcome {
-	case history.Succeeded, history.Failed, history.Panicked: // A node of e5246f07 does not store Final.
+	case history.Succeeded, history.Failed, history.Panicked: // A stored run may lack Final.
 		return true
 	}
 	return last.Final || last.Rerun > 0

@@ -58,8 +58,8 @@ func ran(hour int, r history.Run) history.History {
 	return h
 }
 
-// byOldNode returns h without the period, as a node of e5246f07 writes it.
-func byOldNode(h history.History) history.History {
+// withoutPeriod returns h as it may have been stored.
+func withoutPeriod(h history.History) history.History {
 	return history.History{Last: h.Last, Success: h.Success, Next: h.Next}
 }
 
@@ -108,10 +108,10 @@ func TestDecisions(t *testing.T) {
 		{"edited plan", start(plain, 28, ran(5, success), Record{}), "skip 27: not due"},
 		{"edited plan, history expired", start(plain, 28, none, Record{Tick: at(3), Next: at(15)}), "skip 27: not due"},
 		{"rollback", start(plain, 36, ran(29, success), record), "skip 27: not due"},
-		{"rollback, old history", start(plain, 36, byOldNode(ran(29, success)), record), "skip 27: not due"},
+		{"rollback, old history", start(plain, 36, withoutPeriod(ran(29, success)), record), "skip 27: not due"},
 
 		{"downtime", start(plain, 80, ran(3, success), Record{}), "run 75"},
-		{"downtime, old history", start(plain, 80, byOldNode(ran(3, success)), record), "run 75"},
+		{"downtime, old history", start(plain, 80, withoutPeriod(ran(3, success)), record), "run 75"},
 		{"downtime, history expired", start(plain, 250, none, record), "run 243"},
 		{"downtime at the first tick", start(plain, 28, deployed(none, 3, 12), Record{}), "run 27"},
 		{"downtime after an edit", start(plain, 52, deployed(ran(5, success), 3, 12), Record{}), "run 51"},
@@ -163,7 +163,7 @@ func TestAdmission(t *testing.T) {
 		lifetime := history.Lifetime{First: at(from), Last: at(to), Keep: 4 * time.Hour}
 		return &history.History{Version: 1, Records: []history.Lifetime{lifetime}}
 	}
-	// old is a history in which a node of 924b26fb has run the given number of hourly ticks, from the hour 4 on.
+	// old is a history without lifetimes, in which a node has run the given number of hourly ticks, from the hour 4 on.
 	old := func(runs int, skips ...history.Skip) *history.History {
 		h := &history.History{Version: 1, Skips: skips, Period: history.Period{Tick: at(float64(3 + runs))}}
 		for i := range runs {
@@ -171,7 +171,7 @@ func TestAdmission(t *testing.T) {
 		}
 		return h
 	}
-	// ahead is a history of 924b26fb with ten earlier runs. The first ones are of a node whose clock was a year ahead.
+	// ahead is a history without lifetimes, with ten earlier runs. The first ones are of a node whose clock was a year ahead.
 	ahead := func(runs int) *history.History {
 		h := old(0)
 		for i := range 10 {
@@ -224,15 +224,15 @@ func TestAdmission(t *testing.T) {
 		{"edited plan, record would exist", plain, admit(6.9), Claim{History: edited(0, 6)}, "run 3"},
 		{"edited plan, after its last run", plain, admit(9), Claim{History: edited(0, 2)}, "run 3"},
 		{"edited plan, before its first run", plain, admit(9), Claim{History: edited(4, 8)}, "run 3"},
-		{"history of e5246f07, succeeded", plain, admit(9), Claim{History: new(byOldNode(*succeeded))}, "skip 3: too old"},
-		{"history of e5246f07, died", plain, admit(9), Claim{History: new(byOldNode(*died))}, "run 3"},
-		{"history of 924b26fb, all runs listed", plain, admit(20), Claim{History: old(9)}, "run 3"},
-		{"history of 924b26fb, run not listed", plain, admit(20), Claim{History: old(12)}, "skip 3: too old"},
-		{"history of 924b26fb, skipped", plain, admit(20), Claim{History: old(12, history.Skip{First: at(3), Last: at(3)})},
+		{"no period, succeeded", plain, admit(9), Claim{History: new(withoutPeriod(*succeeded))}, "skip 3: too old"},
+		{"no period, died", plain, admit(9), Claim{History: new(withoutPeriod(*died))}, "run 3"},
+		{"no lifetimes, all runs listed", plain, admit(20), Claim{History: old(9)}, "run 3"},
+		{"no lifetimes, run not listed", plain, admit(20), Claim{History: old(12)}, "skip 3: too old"},
+		{"no lifetimes, skipped", plain, admit(20), Claim{History: old(12, history.Skip{First: at(3), Last: at(3)})},
 			"run 3"},
-		{"history of 924b26fb, one run with a wrong clock", plain, admit(3), Claim{History: ahead(1)}, "run 3"},
-		{"history of 924b26fb, all runs with a wrong clock", plain, admit(3), Claim{History: ahead(10)}, "run 3"},
-		{"history of 924b26fb, wrong clock, run not listed", plain, admit(3), Claim{Tick: at(-21), Called: at(3),
+		{"no lifetimes, one run with a wrong clock", plain, admit(3), Claim{History: ahead(1)}, "run 3"},
+		{"no lifetimes, all runs with a wrong clock", plain, admit(3), Claim{History: ahead(10)}, "run 3"},
+		{"no lifetimes, wrong clock, run not listed", plain, admit(3), Claim{Tick: at(-21), Called: at(3),
 			History: ahead(1)}, "skip -21: too old"},
 
 		{"pause", plain, admit(3), Claim{Pause: paused}, "skip 3: paused, recorded"},

@@ -36,8 +36,8 @@ func (l Lifetime) union(o Lifetime) Lifetime {
 	return l
 }
 
-// Lifetimes returns lifetimes that cover every tick that was started, the shortest first. If an earlier release has
-// written h last, it returns one unknown lifetime for all runs so far.
+// Lifetimes returns lifetimes that cover every tick that was started, the shortest first. If h was stored without
+// lifetimes, it returns one unknown lifetime for all runs so far.
 func (h *History) Lifetimes() []Lifetime {
 	runs := h.Ended()
 	if h.Running != nil {
@@ -76,7 +76,7 @@ func (h *History) AddLifetime(tick time.Time, keep time.Duration) {
 // ever displace them.
 func (h *History) ListsRunsOf(tick, now time.Time) bool {
 	runs := h.Ended()
-	complete := len(runs) < maxRecent && !h.Period.IsZero() // A node of e5246f07 keeps only the last run.
+	complete := len(runs) < maxRecent && !h.Period.IsZero() // A history without a period has only the last run.
 	runs = slices.DeleteFunc(runs[:min(len(runs), maxRecent)], func(r Run) bool {
 		return r.Started.Sub(now) > plan.MaxClockSkew
 	})

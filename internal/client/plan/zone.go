@@ -81,8 +81,8 @@ var linkedZone = sync.OnceValue(func() *time.Location {
 	return loc
 })
 
-// EncodeZone returns the record of a job's zone: a JSON array of the two offsets and the name. Earlier releases write
-// only the offsets, and ignore the name.
+// EncodeZone returns the record of a job's zone: a JSON array of the two offsets and the name. A stored record may
+// have only the offsets.
 func EncodeZone(loc *time.Location) []byte {
 	z := ZoneOf(loc)
 	value, _ := json.Marshal([]any{z[0], z[1], ZoneName(loc)})

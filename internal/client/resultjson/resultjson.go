@@ -40,7 +40,7 @@ type Shortener interface{ Short() Short }
 
 // examine adds t to addressed. Package json calls a marshaler with a pointer receiver, such as that of big.Int, only for
 // a value that it can address. So a type that would lose data is encoded through a pointer if that loses none. Any other
-// type keeps the encoding that earlier releases gave it.
+// type is encoded as a value, which is how its results are stored.
 func examine(t reflect.Type, warn func(msg string, args ...any)) (byPointer bool) {
 	lost := walker{}.lostField(position{t: t})
 	byPointer = lost != "" && walker{}.lostField(position{t: t, access: addressedHere}) == ""

@@ -110,7 +110,7 @@ var (
 	escapePattern = regexp.MustCompile(`(?s)\\(.)`)
 
 	// quotedSettingPattern matches what follows an empty value in "password= dbname='shop'". libpq takes it for the
-	// password, but released versions of pawl select that database.
+	// password, but pawl selects that database, and another reading would select other locks.
 	quotedSettingPattern = regexp.MustCompile(`^\s+[a-z_]+='`)
 )
 

@@ -262,7 +262,7 @@ func TestAllMergesLocksOfOneDriver(t *testing.T) {
 	})
 }
 
-// Tokens of two databases cannot be compared, and processes of earlier releases fence with that of the first.
+// Tokens of two databases cannot be compared, so all processes must fence with that of the first.
 func TestAllPutsTheFirstOfTiedLeasesIntoTheContext(t *testing.T) {
 	inBothModes(t, func(t *testing.T, acquire lockAll) {
 		a, b, c := clientOf(t, memlock.New()), clientOf(t, memlock.New()), clientOf(t, memlock.New())

@@ -88,8 +88,8 @@ func (s scheduler) wantNoRun(p pawl.Plan, tick time.Duration) {
 	}), pawl.ErrHeld)
 }
 
-// rewriteAsOldNode drops what a node of 924b26fb drops when it writes the history.
-func (f *fleet) rewriteAsOldNode() {
+// dropLifetimes rewrites the history without the fields that a stored one may lack.
+func (f *fleet) dropLifetimes() {
 	f.t.Helper()
 	stored, err := f.backend.Result(f.t.Context(), "@job:job")
 	wantIs(f.t, err, nil)
@@ -132,14 +132,14 @@ func TestTickThatIsRunEarlyStaysRecorded(t *testing.T) {
 }
 
 func TestTickOfAnEarlierPlanIsRefused(t *testing.T) {
-	for _, oldNode := range []bool{false, true} {
-		t.Run(fmt.Sprint("old node=", oldNode), func(t *testing.T) {
+	for _, noLifetimes := range []bool{false, true} {
+		t.Run(fmt.Sprint("no lifetimes=", noLifetimes), func(t *testing.T) {
 			withSchedulers(t, startersWithHistory, func(t *testing.T, s scheduler) {
 				s.follow(everyFiveMinutes, 9*time.Hour)
 				// The runs of the first plan leave the history, and the plan changes once more.
 				for i, p := range []pawl.Plan{dailyAt(3), dailyAt(3), dailyAt(3, 8)} {
-					if oldNode {
-						s.rewriteAsOldNode()
+					if noLifetimes {
+						s.dropLifetimes()
 					}
 					s.wantNoRun(p, 3*time.Hour)
 					s.follow(p, time.Duration(1+i*6)*day)
@@ -232,12 +232,12 @@ func TestTickThatNeverRanIsRunAfterLaterTicks(t *testing.T) {
 	}
 }
 
-func TestMissedTickIsRunBesideAnOldNode(t *testing.T) {
+func TestMissedTickIsRunWithoutLifetimes(t *testing.T) {
 	withSchedulers(t, startersWithHistory, func(t *testing.T, s scheduler) {
 		s.follow(everyHour, 2*time.Hour)
 		s.until("4h")
 		s.follow(everyHour, 30*time.Hour)
-		s.rewriteAsOldNode()
+		s.dropLifetimes()
 		s.wantRun(everyHour, 2*time.Hour)
 		s.wantRun(everyHour, 3*time.Hour)
 		s.follow(everyHour, 32*time.Hour)

@@ -558,7 +558,7 @@ func TestJobHistoryNeedsABackendWithResults(t *testing.T) {
 	wantIs(t, err, errors.ErrUnsupported)
 }
 
-// The history is a stored format. The result of the tick is compared by released versions.
+// The history and the result of a tick are stored formats.
 func TestJobStoredForms(t *testing.T) {
 	withFleet(t, func(t *testing.T, f *fleet) {
 		const stored = `0000000000000001001{"last":{"hold":"a:1","tick":"1999-12-31T23:00:00Z","started":"1999-12-31T23:00:01Z",` +

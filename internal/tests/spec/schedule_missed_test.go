@@ -130,7 +130,7 @@ func TestLastTickOfAPlanIsNotRepeated(t *testing.T) {
 	})
 }
 
-// The first release of cronlock recorded a tick as a mutex with a minimum hold.
+// Stored format 1 has a tick as a mutex with a minimum hold.
 func TestTickHeldAsMutexCountsAsRun(t *testing.T) {
 	bubble(t, func(t *testing.T, _ *memlock.Driver, locks *pawl.Client) {
 		old := locks.With(pawl.Options{MinHold: time.Minute}).Mutex("job@2000-01-01T00:00:00Z")

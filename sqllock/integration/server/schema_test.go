@@ -11,7 +11,7 @@ import (
 	"github.com/pawl-lock/pawl/sqllock"
 )
 
-// A dot in Options.Table names a schema, unless an earlier release has made it part of a table's name.
+// A dot in Options.Table names a schema, unless it is a part of an existing table's name.
 func testDotInTableNameSelectsASchema(t *testing.T, s product) {
 	rows := func(table string) int { return s.count(t, "SELECT COUNT(*) FROM "+table) }
 	s.exec(t, "CREATE SCHEMA ops")
@@ -21,7 +21,7 @@ func testDotInTableNameSelectsASchema(t *testing.T, s product) {
 		t.Errorf("ops.locks has %d rows", n)
 	}
 
-	s.table = "later.locks" // There is no such schema, so this is what earlier releases did.
+	s.table = "later.locks" // There is no such schema, so the dot becomes a part of the name.
 	mustAcquire(t, s.open(t), "x", time.Minute)
 	if n := rows(s.dialect.Quote("later.locks")); n != 1 {
 		t.Errorf("the table with a dot has %d rows", n)

@@ -65,7 +65,7 @@ var differences = []difference{
 	{why: "a password that begins with // makes a URL", example: "u://" + secret + "@tcp(h)/shop", outcome: `scheme "u"`,
 		pattern: `^[\w.]+://` + secret},
 
-	// Released versions of pawl read these so.
+	// Another reading of these could select other locks.
 	{why: "an escaped host is the directory of a socket", example: "host=%2Ftmp", outcome: escapedSocketOutcome()},
 
 	// A URL of pawl cannot express these.
@@ -86,7 +86,7 @@ var differences = []difference{
 	{why: "a backslash escapes any character, as in libpq", example: `host=h password=a\b`, outcome: `password "ab"`},
 	{why: "a backslash at the end is an error, or is dropped", example: `host=h password=a\`, outcome: "only the URL"},
 
-	// Released versions of pawl connect with these, so another reading could select other locks.
+	// pawl connects with these, and another reading could select other locks.
 	{why: "other clients' parameters are translated", example: "host=h currentSchema=tenant", outcome: "search_path:tenant"},
 	{why: "beside one of postgresAliases, a + is a space", example: "postgres://h/shop?pool_max_conns=9&options=-c+a%3Db",
 		outcome: "options:-c a=b", pattern: `^postgres(ql)?://.*\?.*(\+.*` + poolAlias + `|` + poolAlias + `.*\+)`},

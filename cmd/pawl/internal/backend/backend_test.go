@@ -71,7 +71,7 @@ func FuzzRedact(f *testing.F) {
 	})
 }
 
-// Nested runs and tickets compare identities with those of released versions, which computed these.
+// Stored tickets contain identities, so these must never change.
 func TestIdentityOfADSNIsKept(t *testing.T) {
 	for _, name := range []string{"PGHOST", "PGPORT", "PGSERVICE"} {
 		t.Setenv(name, "")

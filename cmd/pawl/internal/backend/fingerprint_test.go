@@ -62,7 +62,7 @@ func TestFingerprint(t *testing.T) {
 	}
 	for _, url := range []string{"redis://h", "etcd://h", "zk://h", "redlock://a,b,c"} {
 		if got := Fingerprint(t.Context(), url); got != "" {
-			t.Errorf("%s: got %q, want none, as in the offers of earlier releases", url, got)
+			t.Errorf("%s: got %q, want none", url, got)
 		}
 	}
 }

@@ -113,7 +113,7 @@ func inPod() bool { return os.Getenv("KUBERNETES_SERVICE_HOST") != "" }
 // selectCluster applies the URL's parameters kubeconfig and context, and its namespace. Each may be empty.
 //
 // In a pod, kubectl replaces a namespace that the context omits with POD_NAMESPACE or that of the service account. pawl
-// only warns of that, because earlier versions lock in the other namespace, and would no longer be excluded.
+// only warns of that, because the namespace selects the locks: with another rule, an upgrade would give them two holders.
 func selectCluster(file, name, namespace string) (*Cluster, error) {
 	context, err := loadKubeconfig(file, name)
 	if err != nil {

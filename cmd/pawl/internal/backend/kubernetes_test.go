@@ -19,7 +19,7 @@ clusters: [{name: k, cluster: {server: "` + server + `", insecure-skip-tls-verif
 users: [{name: u, user: {` + user + `}}]`
 }
 
-// The namespace is that of earlier versions, also where kubectl chooses another.
+// The namespace selects the locks, so it must never change, also where kubectl chooses another.
 func TestNamespaceInAPod(t *testing.T) {
 	original := namespaceFile
 	t.Cleanup(func() { namespaceFile = original })

@@ -44,8 +44,7 @@ func pathURL(scheme, path string) *url.URL {
 	return &url.URL{Scheme: scheme, Path: "/" + strings.TrimPrefix(filepath.ToSlash(path), "/")}
 }
 
-// windowsDatabase returns the default database on Windows. It must remain that of the release 6ad6850, or the processes
-// of the two would not exclude each other.
+// windowsDatabase returns the default database on Windows. The path selects the locks, so it must never change.
 func windowsDatabase() (string, error) {
 	state := os.Getenv("XDG_STATE_HOME")
 	if !filepath.IsAbs(state) { // the specification wants relative ones ignored

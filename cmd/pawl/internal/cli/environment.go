@@ -31,7 +31,7 @@ const byteOrderMark = "\ufeff"
 var markedVariable = regexp.MustCompile(`^` + byteOrderMark + `(PAWL_\w+|PG[A-Z]+|AWS_\w+|KUBECONFIG|TZ)=`)
 
 // warnMarkedVariables warns of the first variable of an env file that was saved with a byte-order mark. It is not used,
-// because older versions ignore it and would lock elsewhere.
+// because processes that ignore it would lock elsewhere.
 func (g *globals) warnMarkedVariables() {
 	for _, variable := range os.Environ() {
 		if m := markedVariable.FindStringSubmatch(variable); m != nil {
