@@ -92,6 +92,31 @@ var backends = []struct {
 	}},
 }
 
+// eachLayout runs f in parallel subtests, for each layout of each backend. It first builds the working tree and the
+// releases: beside the compiler, the larger servers may not start in time.
+func eachLayout(t *testing.T, releases []*release, f func(t *testing.T, backend string, l layout)) {
+	trees := []*tree{workingTree(t)}
+	for _, r := range releases {
+		trees = append(trees, r.tree(t))
+	}
+	for _, tr := range trees {
+		tr.peer(t)
+		tr.command(t)
+	}
+
+	for _, b := range backends {
+		t.Run(b.name, func(t *testing.T) {
+			t.Parallel()
+			for _, l := range b.start(t) {
+				t.Run(l.name, func(t *testing.T) {
+					t.Parallel()
+					f(t, b.name, l)
+				})
+			}
+		})
+	}
+}
+
 func sqlLayouts(s *sqltest.Server) []layout {
 	url, dsn := s.URL, s.Driver+" "+s.DSN
 	with := url + "?"

@@ -55,7 +55,7 @@ func storeEntries(t *testing.T, p *peer) map[string]string {
 		names[kind], names["minimum hold of "+kind] = held, kept
 	}
 
-	supported := features(p)
+	supported := probe(p)
 	if supported["tick"] {
 		job, at := newName(), time.Now().Add(-time.Second)
 		p.do(request{Op: "tick", Name: job, Token: at.Unix()})

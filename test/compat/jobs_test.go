@@ -70,10 +70,24 @@ func (p pair) wantCall(from *peer, q request, want, situation string) {
 	}
 }
 
+// dailyTick is the call for a tick of a job that runs at midnight in UTC.
+func dailyTick(today time.Time, daysAgo time.Duration) request {
+	return request{Value: "0 0 * * *", Token: today.Add(-daysAgo * day).Unix()}
+}
+
+// localTick is the call for a tick of a job that runs at midnight in the zone of its nodes.
+func localTick(today time.Time, hoursEast int, daysAgo time.Duration) request {
+	tick := today.Add(-daysAgo*day - time.Duration(hoursEast)*time.Hour)
+	return request{Value: "CRON_TZ=Local 0 0 * * *", Permits: hoursEast, Token: tick.Unix()}
+}
+
+// otherZone is the result of a call from another zone than the job's.
+const otherZone = "invalid"
+
 // callsShareTicks checks that each tick succeeds once while the versions take turns in writing the history.
 func callsShareTicks(p pair) {
 	today := time.Now().Truncate(day)
-	daysAgo := func(n time.Duration) request { return request{Value: "0 0 * * *", Token: today.Add(-n * day).Unix()} }
+	daysAgo := func(n time.Duration) request { return dailyTick(today, n) }
 	p.wantCall(p.first, daysAgo(3), "ran", "the first tick")
 	p.wantCall(p.second, daysAgo(3), "succeeded", "a tick that has succeeded")
 
@@ -94,11 +108,7 @@ func callsShareTicks(p pair) {
 // zoneIsShared checks that each version reads the zone that the other has recorded, also after a renewal.
 func zoneIsShared(p pair) {
 	today := time.Now().Truncate(day)
-	in := func(hoursEast int, daysAgo time.Duration) request {
-		tick := today.Add(-daysAgo*day - time.Duration(hoursEast)*time.Hour)
-		return request{Value: "CRON_TZ=Local 0 0 * * *", Permits: hoursEast, Token: tick.Unix()}
-	}
-	const otherZone = "invalid"
+	in := func(hoursEast int, daysAgo time.Duration) request { return localTick(today, hoursEast, daysAgo) }
 	p.wantCall(p.first, in(9, 1), "ran", "the first tick")
 	p.wantCall(p.second, in(2, 1), otherZone, "a tick of another zone")
 	p.wantCall(p.second, in(9, 1), "succeeded", "a tick that has succeeded")

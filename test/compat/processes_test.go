@@ -10,31 +10,13 @@ import (
 // TestProcesses runs every scenario between an old and a new process, in both directions, on every backend and layout.
 func TestProcesses(t *testing.T) {
 	t.Parallel()
-	// Build first: beside the compiler, the larger servers may not start in time.
-	trees := []*tree{workingTree(t)}
-	for _, r := range bases() {
-		trees = append(trees, r.tree(t))
-	}
-	for _, tr := range trees {
-		tr.peer(t)
-		tr.command(t)
-	}
-	for _, b := range backends {
-		t.Run(b.name, func(t *testing.T) {
-			t.Parallel()
-			for _, l := range b.start(t) {
-				t.Run(l.name, func(t *testing.T) {
-					t.Parallel()
-					for _, r := range bases() {
-						if slices.Contains(r.lacks, b.name) {
-							continue
-						}
-						t.Run(r.commit, func(t *testing.T) { runScenarios(t, l, r) })
-					}
-				})
+	eachLayout(t, bases(), func(t *testing.T, backend string, l layout) {
+		for _, r := range bases() {
+			if !slices.Contains(r.lacks, backend) {
+				t.Run(r.commit, func(t *testing.T) { runScenarios(t, l, r) })
 			}
-		})
-	}
+		}
+	})
 }
 
 // pair is two processes of different versions on one backend. The first one writes, the second one reads.
@@ -98,25 +80,8 @@ var scenarios = []scenario{
 
 func runScenarios(t *testing.T, l layout, r *release) {
 	old := r.tree(t)
-	probe := l.connect(t, old, longTTL)
-	supported := features(probe)
-	supported["command"] = l.url != ""
-	supported["records"] = l.driver == "kubernetes" || l.driver == "s3"
-	supported["nested"] = l.url != "" && !r.format1
-	if slices.Contains(r.peerAPI, "api_e5246f07.go") {
-		supported["idempotency"] = true
-		supported["histories"] = probe.send(request{Op: "job", Name: newName()}).Status != "unsupported"
-	}
-	supported["calls"] = slices.Contains(r.peerAPI, "api_924b26fb.go")
-	var kinds []string
-	for _, kind := range []string{"mutex", "fair", "write", "semaphore"} {
-		if supported[kind] {
-			kinds = append(kinds, kind)
-		}
-	}
-	if r.format1 {
-		t.Run("upgrade", func(t *testing.T) { upgrade(t, l, old, supported) })
-	}
+	supported := l.features(t, r)
+	kinds := supported.kinds()
 	if r.commit == "b907bf7" && l.name == "default" && supported["cron"] {
 		t.Run("job-history", func(t *testing.T) { historyIsAResult(t, l, old) })
 	}
@@ -145,31 +110,6 @@ func runScenarios(t *testing.T, l layout, r *release) {
 			}
 		}
 	})
-}
-
-// features finds out what a release supports in a layout. The working tree must support the same.
-func features(old *peer) map[string]bool {
-	supported := map[string]bool{}
-	try := func(feature string, q request) response {
-		r := old.send(q)
-		if r.Status != "ok" && r.Status != "unsupported" {
-			old.t.Fatalf("the release fails at %s: %s", feature, r.Error)
-		}
-		supported[feature] = r.Status == "ok"
-		return r
-	}
-	for _, kind := range []string{"mutex", "fair", "write", "semaphore", "leader"} {
-		try(kind, request{Op: "lock", Kind: kind, Name: newName(), Wait: timeout})
-	}
-	for _, op := range []string{"once", "tick", "cron", "raise"} {
-		try(op, request{Op: op, Name: newName(), Token: time.Now().Unix() - 1})
-	}
-	name := newName()
-	old.lock("mutex", name)
-	try("force-release", request{Op: "force-release", Name: name})
-	try("detach", request{Op: "detach", Lease: old.lock("mutex", newName()).Lease})
-	try("min-hold", request{Op: "lock", Kind: "mutex", Name: newName(), Wait: timeout, MinHold: longTTL})
-	return supported
 }
 
 func (l layout) open(tr *tree, ttl time.Duration) request {

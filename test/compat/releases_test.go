@@ -29,6 +29,9 @@ var releases = []*release{
 	{commit: "8b630340", peerAPI: []string{"api_97822b1.go", "api_b907bf7.go", "api_e5246f07.go", "api_924b26fb.go"}},
 }
 
+// writers are the commits whose stored data is read.
+var writers = releases[:5]
+
 type release struct {
 	commit  string
 	peerAPI []string // the files api_COMMIT.go of testdata/peer that it needs

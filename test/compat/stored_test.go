@@ -1,7 +1,6 @@
 package compat
 
 import (
-	"encoding/json"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -10,7 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
@@ -155,16 +153,12 @@ func historyIsAResult(t *testing.T, l layout, release *tree) {
 
 // historyIsShared checks that one version reads the history of a job that the other has written, and continues it.
 func historyIsShared(p pair) {
-	read := func(from *peer) (job pawl.Job) {
-		must(p.T, json.Unmarshal([]byte(from.do(request{Op: "job", Name: "cron:" + p.name}).Value), &job))
-		return job
-	}
 	for i, writer := range []*peer{p.first, p.second} {
 		tick := time.Now().Unix() - 2 + int64(i)
 		if !writer.do(request{Op: "cron", Name: p.name, Token: tick}).Ran {
 			p.Fatalf("the %s process did not run its tick", writer.label)
 		}
-		a, b := read(p.first), read(p.second)
+		a, b := p.first.job("cron:"+p.name), p.second.job("cron:"+p.name)
 		if a.LastSuccess == nil || a.LastSuccess.Tick.Unix() != tick {
 			p.Fatalf("after a run of the %s process at %d, the last success is %+v", writer.label, tick, a.LastSuccess)
 		}

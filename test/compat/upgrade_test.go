@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/go-zookeeper/zk"
 )
@@ -36,58 +35,46 @@ func excepted(t *testing.T, old *tree, scenario string) bool {
 	return false
 }
 
-// upgrade has a process of a release with an earlier stored format store all that outlives it. The process exits, and
-// after the steps of docs/internals/older-commits.md a new one must find all of it.
-func upgrade(t *testing.T, l layout, release *tree, supported map[string]bool) {
-	workingTree(t).command(t) // built before anything can expire
-	old, now := l.connect(t, release, longTTL), l.connect(t, workingTree(t), longTTL)
-	name, at := newName(), time.Now().Unix()-1
-
-	var last response
-	for range 3 {
-		last = old.lock("mutex", name)
-		old.unlock(last)
-	}
-	floor := time.Now().Add(24 * time.Hour).UnixMicro()
-	if supported["raise"] {
-		old.do(request{Op: "raise", Name: name + "raised", Token: floor})
-	}
-	var kept, ran []string
-	for _, kind := range []string{"mutex", "fair", "write", "semaphore"} {
-		if supported["min-hold"] && supported[kind] {
-			old.unlock(old.do(request{Op: "lock", Kind: kind, Name: name + kind, Wait: timeout, MinHold: time.Hour}))
-			kept = append(kept, kind)
-		}
-	}
-	for _, op := range []string{"once", "tick", "cron"} {
-		if supported[op] {
-			if !old.do(request{Op: op, Name: name + op, Value: "first run", Token: at}).Ran {
-				t.Fatalf("the old process did not run its %s", op)
+// TestStoredData has a process of each commit in writers store all that outlives it, on every backend and layout. The
+// process exits, and after the migration of docs/upgrading.md, if its format needs one, a new process must find all of it.
+func TestStoredData(t *testing.T) {
+	t.Parallel()
+	eachLayout(t, writers, func(t *testing.T, backend string, l layout) {
+		for _, r := range writers {
+			if !slices.Contains(r.lacks, backend) {
+				t.Run(r.commit, func(t *testing.T) { upgrade(t, l, r) })
 			}
-			ran = append(ran, op)
 		}
+	})
+}
+
+func upgrade(t *testing.T, l layout, r *release) {
+	old := l.connect(t, r.tree(t), longTTL)
+	supported, name := l.features(t, r), newName()
+	var readers []func()
+	var now *peer
+	for _, d := range storedData {
+		if !supported.all(d.needs) {
+			continue
+		}
+		read := d.write(pair{T: t, layout: l, first: old, kinds: supported.kinds(), name: name + d.name})
+		readers = append(readers, func() {
+			t.Run(d.name, func(t *testing.T) { read(pair{T: t, layout: l, second: now.within(t), name: name + d.name}) })
+		})
 	}
 	old.kill()
 
-	l.migrate(t, name)
+	if r.format1 {
+		l.migrate(t, name+"tokens")
+	}
 
-	p := pair{T: t, second: now}
-	p.ordered(last, now.lock("mutex", name))
-	if supported["raise"] {
-		p.ordered(response{Token: floor}, now.lock("mutex", name+"raised"))
-	}
-	for _, kind := range kept {
-		now.refused(kind, name+kind)
-	}
-	for _, op := range ran {
-		r := now.do(request{Op: op, Name: name + op, Value: "second run", Token: at})
-		if op == "once" && r.Value != "first run" || r.Ran && time.Now().Unix() < at+60 { // a tick lasts a minute
-			t.Errorf("VIOLATION: %s: the new process got %q (ran: %v)", op, r.Value, r.Ran)
-		}
+	now = l.connect(t, workingTree(t), longTTL)
+	for _, read := range readers {
+		read()
 	}
 }
 
-// migrate takes the step that docs/internals/older-commits.md asks for after 6ad6850, for a layout in which the lock name was used.
+// migrate takes the step that docs/upgrading.md asks for after stored format 1. On ZooKeeper, it does so for one name.
 func (l layout) migrate(t *testing.T, name string) {
 	url, prefix := l.url, ""
 	switch l.driver {
