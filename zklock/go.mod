@@ -7,4 +7,6 @@ require (
 	github.com/pawl-lock/pawl v0.0.0-20270104232203-00b06e794137
 )
 
+require golang.org/x/text v0.23.0 // indirect
+
 replace github.com/pawl-lock/pawl => ..

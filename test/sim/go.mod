@@ -12,6 +12,7 @@ require (
 require (
 	github.com/redis/rueidis v1.0.80 // indirect
 	golang.org/x/sys v0.50.0 // indirect
+	golang.org/x/text v0.44.0 // indirect
 )
 
 replace (

@@ -5,7 +5,6 @@ package textfile
 
 import (
 	"bytes"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -15,7 +14,9 @@ import (
 	"strings"
 	"sync"
 	"unicode"
-	"unicode/utf16"
+
+	xunicode "golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
 const (
@@ -132,22 +133,8 @@ func isPath(s string) bool {
 // Decode returns content without a byte-order mark, and converts UTF-16 with such a mark to UTF-8. Windows PowerShell
 // writes that encoding by default. Any other content is returned as it is.
 func Decode(content []byte) []byte {
-	var order binary.ByteOrder
-	switch {
-	case len(content)%2 != 0 || !bytes.Contains(content, []byte{0}): // Every ASCII character has a zero byte in UTF-16.
-	case bytes.HasPrefix(content, []byte{0xff, 0xfe}):
-		order = binary.LittleEndian
-	case bytes.HasPrefix(content, []byte{0xfe, 0xff}):
-		order = binary.BigEndian
-	}
-	if order != nil {
-		units := make([]uint16, len(content)/2)
-		for i := range units {
-			units[i] = order.Uint16(content[2*i:])
-		}
-		content = []byte(string(utf16.Decode(units)))
-	}
-	return bytes.TrimPrefix(content, []byte(byteOrderMark))
+	text, _, _ := transform.Bytes(xunicode.BOMOverride(transform.Nop), content) // It replaces invalid UTF-16, and cannot fail.
+	return text
 }
 
 // Lines splits text at LF, CRLF and CR. A line loses a byte-order mark, which remains where files were concatenated.

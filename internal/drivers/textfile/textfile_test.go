@@ -28,8 +28,9 @@ func TestReadDecodes(t *testing.T) {
 		"\ufeffpä \r\n": "pä \r\n",
 		"\xff\xfep\x00\xe4\x00\x3d\xd8\x11\xdd\n\x00": "pä🔑\n",
 		"\xfe\xff\x00p\x00\xe4":                       "pä",
-		"\xff\xfeab":                                  "\xff\xfeab", // Latin-1
-		"\xff\xfep\x00\n":                             "\xff\xfep\x00\n",
+		"\xff\xfe\xc6\x5b\x01\x78":                    "密码",    // UTF-16 without a zero byte
+		"p\xe4":                                       "p\xe4", // Latin-1
+		"\ufeffp\xe4":                                 "p\xe4",
 		"":                                            "",
 	} {
 		path := write(t, content)
