@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redis/rueidis"
+
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/drivers/migration"
 	"github.com/pawl-lock/pawl/redislock"
@@ -40,6 +42,9 @@ var (
 
 	_ = redislock.Options{Prefix: "", Fenced: true, Replicas: 1, NoMessages: true, NoMerging: true, Logger: nil}
 	_ = plain.Options{Prefix: "", SpringRegistry: "", Fenced: true, NoMessages: true, NoMerging: true, Logger: nil}
+
+	_ = []func(rueidis.Client, *redislock.Options) *redislock.Driver{redislock.New, redislock.NewRedisson}
+	_ = []func(context.Context, string, *redislock.Options) (*redislock.Driver, error){redislock.Open}
 )
 
 // pawl.All orders the locks of different backends by these names. If processes disagreed on them, they could deadlock.

@@ -27,7 +27,7 @@ jobs:
   make:
     needs: list
     runs-on: ubuntu-latest
-    timeout-minutes: ${{ matrix.target == 'test-compat' && 200 || 120 }} # above its timeout in tools/testgroup/groups.go
+    timeout-minutes: 120
     # The runner's own system has MySQL, which scripts/apt-install.sh will not replace with MariaDB.
     container:
       image: golang:1.26-bookworm

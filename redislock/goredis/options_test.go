@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/pawl-lock/pawl/redislock"
 	"github.com/pawl-lock/pawl/redislock/goredis"
 	"github.com/pawl-lock/pawl/redislock/plain"
@@ -16,6 +18,8 @@ import (
 var (
 	_ *goredis.Options      = new(redislock.Options)
 	_ *goredis.PlainOptions = new(plain.Options)
+
+	_ = []func(redis.UniversalClient, *goredis.Options) *goredis.Driver{goredis.New, goredis.NewRedisson}
 
 	_ = struct{ redislock.Options }{Options: goredis.Options{}}.Prefix
 	_ = struct{ *plain.Options }{Options: &goredis.PlainOptions{}}.Prefix

@@ -10,7 +10,7 @@ import (
 	"github.com/pawl-lock/pawl/redislock/redistest"
 )
 
-// TestCommand checks that scripts written for the pawl command of a release keep working.
+// TestCommand checks that scripts written for the pawl command of the latest release keep working.
 func TestCommand(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -31,10 +31,8 @@ func TestCommand(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			eachBase(t, func(t *testing.T, old *tree) {
-				url := redistest.Start(t).URL
-				c.run(t, newShell(t, old, url), newShell(t, workingTree(t), url))
-			})
+			url := redistest.Start(t).URL
+			c.run(t, newShell(t, latest.tree(t), url), newShell(t, workingTree(t), url))
 		})
 	}
 }
@@ -77,7 +75,7 @@ func flagsRemain(t *testing.T, old, now shell) {
 	}
 	for _, name := range slices.Concat([]string{""}, commands, hiddenCommands) {
 		command := strings.Fields(name)
-		if name != "" && old.has(name) && !now.has(name) {
+		if name != "" && !now.has(name) {
 			t.Errorf("pawl %s is lost", name)
 			continue
 		}
@@ -168,7 +166,7 @@ func exitCodesRemain(t *testing.T, old, now shell) {
 			{0, "inspect HELD"},
 			{1, "inspect FREE"},
 			{0, "top --once"},
-			{1, "unlock --fence 1 HELD"},
+			{1, "unlock --token 1 HELD"},
 			{1, "unlock FREE"},
 			{1, "resize FREE 2"},
 			{64, "resize FREE many"},
@@ -182,9 +180,6 @@ func exitCodesRemain(t *testing.T, old, now shell) {
 			{0, "version"},
 		} {
 			args := strings.Split(strings.NewReplacer("FREE", newName(), "HELD", "held-"+s.label).Replace(c.args), " ")
-			if !old.has(args[0]) {
-				continue
-			}
 			if r := s.run(args...); r.code != c.code {
 				t.Errorf("%s pawl %s: exit code %d, want %d: %s", s.label, c.args, r.code, c.code, r.stderr)
 			}

@@ -20,12 +20,10 @@ import (
 // This file checks that no version's holds and results are taken for an application's data on etcd and ZooKeeper, where
 // only their form tells them apart.
 
-// eachVersion runs f in a subtest for the working tree and for each release.
+// eachVersion runs f in a subtest for the working tree and for each of writers.
 func eachVersion(t *testing.T, f func(t *testing.T, version *tree)) {
 	t.Run("working tree", func(t *testing.T) { f(t, workingTree(t)) })
-	for _, r := range bases() {
-		t.Run(r.commit, func(t *testing.T) { f(t, r.tree(t)) })
-	}
+	eachWriter(t, f)
 }
 
 func TestOwnEntriesGetNoDataWarning(t *testing.T) {

@@ -41,9 +41,6 @@ func spellingsAgree(p pair) {
 // ordered checks the tokens of two consecutive holds. A layout without tokens has none in either version.
 func (p pair) ordered(before, after response) {
 	p.Helper()
-	if p.unordered {
-		return
-	}
 	if (before.Token == 0) != (after.Token == 0) || before.Token != 0 && after.Token <= before.Token {
 		p.Errorf("VIOLATION: token %d of the %s process follows token %d", after.Token, p.second.label, before.Token)
 	}
@@ -67,17 +64,6 @@ func permitsAddUp(p pair) {
 	p.first.unlock(held)
 	p.second.do(two)
 	p.first.refused("permit", p.name)
-}
-
-// permitsStayWithinLimit accepts any refusal, and so also applies where permitsAddUp has an exception.
-func permitsStayWithinLimit(p pair) {
-	two := request{Op: "lock", Kind: "semaphore", Name: p.name, Permits: 2}
-	p.first.do(two)
-	if r := p.second.send(two); r.Status == "ok" {
-		p.Errorf("VIOLATION: the %s process acquired the third and fourth of three permits", p.second.label)
-	} else if r.Status != "held" && r.Status != "mismatch" {
-		p.Error(r.Error)
-	}
 }
 
 // queueIsShared checks that a waiter of the first version does not overtake an earlier one of the second.
@@ -155,13 +141,13 @@ func contended(kind string) func(pair) {
 		if n := strings.Count(string(history), "enter"); n != 30 {
 			p.Fatalf("the history has %d acquisitions, want 30", n)
 		}
-		if err := checkHistory(string(history), !p.unordered); err != nil {
+		if err := checkHistory(string(history)); err != nil {
 			p.Errorf("VIOLATION: %v in\n%s", err, history)
 		}
 	}
 }
 
-func checkHistory(history string, ordered bool) error {
+func checkHistory(history string) error {
 	var shared, exclusive int
 	var lastToken int64 // of an exclusive hold
 	for line := range strings.Lines(history) {
@@ -182,7 +168,7 @@ func checkHistory(history string, ordered bool) error {
 		if exclusive > 1 || exclusive == 1 && shared > 0 || shared > 3 {
 			return fmt.Errorf("%d exclusive and %d shared holders", exclusive, shared)
 		}
-		if ordered && holders == &exclusive {
+		if holders == &exclusive {
 			if lastToken != 0 && token <= lastToken {
 				return fmt.Errorf("token %d follows token %d", token, lastToken)
 			}

@@ -23,7 +23,6 @@ func (l layout) features(t *testing.T, r *release) features {
 	old := l.connect(t, r.tree(t), longTTL)
 	f := probe(old)
 	f["command"] = l.url != ""
-	f["nested"] = l.url != "" && !r.format1
 	f["acquire"] = l.url != "" && newShell(t, old.tree, l.url).has("acquire")
 	f["records"] = l.driver == "kubernetes" || l.driver == "s3"
 	f["calls"] = slices.Contains(r.peerAPI, "api_924b26fb.go")
@@ -35,7 +34,7 @@ func (l layout) features(t *testing.T, r *release) features {
 	// In pawl's own layout on Redis, the holds of stored format 1 have other keys.
 	ownLayout := slices.Contains([]string{"redis", "go-redis", "redis-prefix", "redlock"}, l.driver) &&
 		!strings.Contains(l.address, "layout=redisson")
-	f["holds of format 1"] = r.format1 && ownLayout
+	f["holds of format 1"] = r == format1 && ownLayout
 	f["portable holds"] = !f["holds of format 1"]
 	return f
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/pawl-lock/pawl/sqllock/sqltest"
 )
 
-// TestGuards checks that each version reads the fence marks and OnceInTx records of the other.
+// TestGuards checks that the latest release and the working tree each read the fence marks and OnceInTx records of the other.
 func TestGuards(t *testing.T) {
 	t.Parallel()
 	run := func(name string, f func(t *testing.T)) {
@@ -42,10 +42,55 @@ func TestGuards(t *testing.T) {
 	})
 }
 
-func eachPeers(t *testing.T, f func(t *testing.T, first, second *peer)) {
-	eachBase(t, func(t *testing.T, old *tree) {
-		eachDirection(t, old, func(t *testing.T, first, second *tree) { f(t, startPeer(t, first), startPeer(t, second)) })
+// TestStoredGuards has each of writers store fence marks and OnceInTx records and exit. A new process must respect them.
+func TestStoredGuards(t *testing.T) {
+	t.Parallel()
+	check := func(t *testing.T, old *tree, kind, address string) {
+		const want = "résultat \x00 \"1\""
+		writer, exclusive, shared := startPeer(t, old), newName(), newName()
+		openGuards(kind, address, writer)
+		writer.claims("ok", exclusive, "exclusive", "a", 10)
+		writer.claims("ok", shared, "shared", "a", 10)
+		record := request{Op: "once-in-tx", Name: newName(), Value: want, TTL: time.Hour}
+		if kind != "redis" {
+			writer.do(record)
+		}
+		writer.kill()
+
+		reader := startPeer(t, workingTree(t))
+		openGuards(kind, address, reader)
+		reader.claims("stale", exclusive, "exclusive", "b", 10)
+		reader.claims("stale", exclusive, "shared", "b", 9)
+		reader.claims("ok", exclusive, "exclusive", "a", 10)
+		reader.claims("ok", exclusive, "exclusive", "b", 11)
+		reader.claims("stale", shared, "exclusive", "b", 9)
+		reader.claims("ok", shared, "shared", "c", 8)
+		reader.claims("ok", shared, "exclusive", "d", 11)
+		if kind == "redis" {
+			return
+		}
+		record.Value = "second run"
+		if got := reader.do(record); got.Ran || got.Value != want {
+			t.Errorf("VIOLATION: OnceInTx got %q (ran: %v), want %q", got.Value, got.Ran, want)
+		}
+	}
+
+	redis, postgres, mariadb := redistest.Start(t), sqltest.StartPostgres(t), sqltest.StartMariaDB(t)
+	eachWriter(t, func(t *testing.T, old *tree) {
+		t.Run("redis", func(t *testing.T) { check(t, old, "redis", redis.Addr) })
+		t.Run("sqlite", func(t *testing.T) { check(t, old, "sqlite", filepath.Join(t.TempDir(), "app.db")) })
+		for name, s := range map[string]*sqltest.Server{"postgres": postgres, "mariadb": mariadb} {
+			t.Run(name, func(t *testing.T) {
+				_, err := s.DB().Exec("DROP TABLE IF EXISTS pawl_fence, pawl_once") // the writer creates them
+				must(t, err)
+				check(t, old, s.Driver, s.DSN)
+			})
+		}
 	})
+}
+
+func eachPeers(t *testing.T, f func(t *testing.T, first, second *peer)) {
+	eachDirection(t, latest.tree(t), func(t *testing.T, first, second *tree) { f(t, startPeer(t, first), startPeer(t, second)) })
 }
 
 func openGuards(kind, address string, peers ...*peer) {
@@ -106,9 +151,6 @@ func marks(t *testing.T, first, second *peer) {
 func fencedTransactions(t *testing.T, first, second *peer) {
 	name := newName()
 	q := request{Op: "fenced", Name: name}
-	if first.commit != "" && first.send(q).Status == "unsupported" {
-		return
-	}
 	token := first.do(q).Token
 	second.claims("stale", name, "exclusive", "paused", token-1)
 	second.claims("ok", name, "exclusive", "future", token+time.Hour.Microseconds())

@@ -35,15 +35,13 @@ func jsonKeysRemain(t *testing.T, old, now shell) {
 				" --backend URL",
 		} {
 			args := strings.Fields(strings.NewReplacer("NAME", name, "URL", s.backend).Replace(command))
-			if old.has(args[0]) {
-				found[command] = jsonKeys(t, s.run(args...).stdout)
-			}
+			found[command] = jsonKeys(t, s.run(args...).stdout)
 		}
 		return found
 	}
 	is := keys(now)
 	for command, was := range keys(old) {
-		if len(was) == 0 && command != "ls --watch" {
+		if len(was) == 0 {
 			t.Errorf("the release printed no JSON for %s", command)
 		}
 		remain(t, command+": the key", was, is[command])
@@ -122,9 +120,7 @@ func jsonTags(t *testing.T, root string, paths ...string) []string {
 			}
 			return err
 		})
-		if !os.IsNotExist(err) { // older releases lack some of the paths
-			must(t, err)
-		}
+		must(t, err)
 	}
 	return slices.Sorted(maps.Keys(tags))
 }

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pawl-lock/pawl/internal/tests/testkit"
+	"github.com/pawl-lock/pawl/redislock"
 )
 
 // TestMigrate has commit 6ad6850 write to Redis, and checks what the working tree reports before pawl migrate and reads
@@ -23,7 +23,7 @@ func TestMigrate(t *testing.T) {
 		t.Run(b.name, func(t *testing.T) {
 			t.Parallel()
 			l := b.start(t)[0]
-			old, sh := l.connect(t, releases[0].tree(t), longTTL), newShell(t, workingTree(t), l.url)
+			old, sh := l.connect(t, format1.tree(t), longTTL), newShell(t, workingTree(t), l.url)
 			sh.command(t) // built before anything can expire
 			kinds := []string{"mutex", "write", "semaphore"}
 			floor, at := time.Now().Add(24*time.Hour).UnixMicro(), time.Now().Unix()-1
@@ -39,32 +39,18 @@ func TestMigrate(t *testing.T) {
 			}
 			reported := func(want bool) {
 				t.Helper()
-				if r := sh.run("doctor"); strings.Contains(r.stdout, "failure  older versions") != want {
-					t.Errorf("doctor should report the old version: %v, got %s", want, r.stdout)
+				if r := sh.run("doctor"); strings.Contains(r.stdout, "failure  migration") != want {
+					t.Errorf("doctor should report the old data: %v, got %s", want, r.stdout)
 				}
-				// The checks have a timeout, so on a busy machine one may miss.
-				warns := func(who string, most int, stderr func() string) {
-					t.Helper()
-					testkit.Eventually(t, who+" warns of the old version", func() bool {
-						text := stderr()
-						n := strings.Count(text, "pawl migrate")
-						if n > most || n > 0 && !want {
-							t.Fatalf("%s logged %q", who, text)
-						}
-						return n > 0 || !want
-					})
+				if b.name == "redlock" {
+					return
 				}
-				warns("run", 1, func() string { return sh.run("run", "-n", "used", "true").stderr })
-				warns("a program", len(strings.Fields(l.address)), func() string { // once for each server
-					p := l.connect(t, workingTree(t), longTTL)
-					defer p.kill()
-					for range 3 {
-						p.unlock(p.lock("mutex", "used"))
-					}
-					text, err := os.ReadFile(p.log)
-					must(t, err)
-					return string(text)
-				})
+				d, err := redislock.Open(t.Context(), l.url, nil)
+				must(t, err)
+				defer d.Close()
+				if needed, err := d.NeedsMigration(t.Context(), "used"); needed != want || err != nil {
+					t.Errorf("NeedsMigration: %v, %v, want %v", needed, err, want)
+				}
 			}
 			migrate := func(args ...string) string {
 				t.Helper()
@@ -103,7 +89,7 @@ func TestMigrate(t *testing.T) {
 // default directory has after pawl migrate.
 func TestMigrateDefault(t *testing.T) {
 	t.Parallel()
-	release, sh := releases[0].tree(t), newShell(t, workingTree(t), "")
+	release, sh := format1.tree(t), newShell(t, workingTree(t), "")
 	oldShell, dir := sh, filepath.Join(sh.home, "pawl", "locks")
 	oldShell.tree = release
 	workingTree(t).peer(t) // built before anything can expire
@@ -129,9 +115,6 @@ func TestMigrateDefault(t *testing.T) {
 	}
 	other := old.lock("mutex", "other") // in this release, a raised token lifts those of all names
 	old.unlock(other)
-	if r := sh.run("migrate"); r.code == 0 || !strings.Contains(r.stderr, "an older pawl") {
-		t.Fatalf("migrate beside an old process: %+v", r)
-	}
 	old.kill() // its last commits stay in the write-ahead log
 	stored := func() []byte {
 		db, err := os.ReadFile(dir + ".db")
@@ -145,7 +128,7 @@ func TestMigrateDefault(t *testing.T) {
 	if r := sh.run("migrate", "--dry-run"); !strings.Contains(r.stdout, " to copy, 0 already present") {
 		t.Fatalf("a dry run: %+v", r)
 	}
-	expect(sh, 2, "failure  older versions", "doctor")
+	expect(sh, 2, "failure  migration", "doctor")
 	if _, err := os.Stat(dir); err == nil {
 		t.Error("a dry run or doctor created the directory")
 	}
@@ -153,7 +136,7 @@ func TestMigrateDefault(t *testing.T) {
 	if r := sh.run("migrate"); r.code != 0 || !strings.HasPrefix(r.stdout, "0 copied") {
 		t.Errorf("a second migration: %+v", r)
 	}
-	if r := sh.run("doctor"); strings.Contains(r.stdout, "older versions") {
+	if r := sh.run("doctor"); strings.Contains(r.stdout, "migration") {
 		t.Errorf("doctor after the migration: %s", r.stdout)
 	}
 	if !bytes.Equal(stored(), before) {

@@ -2,21 +2,14 @@ package compat
 
 import (
 	"crypto/rand"
-	"slices"
 	"testing"
 	"time"
 )
 
-// TestProcesses runs every scenario between an old and a new process, in both directions, on every backend and layout.
+// TestProcesses runs every scenario between a process of the latest release and a new one, in both directions, on every backend and layout.
 func TestProcesses(t *testing.T) {
 	t.Parallel()
-	eachLayout(t, bases(), func(t *testing.T, backend string, l layout) {
-		for _, r := range bases() {
-			if !slices.Contains(r.lacks, backend) {
-				t.Run(r.commit, func(t *testing.T) { runScenarios(t, l, r) })
-			}
-		}
-	})
+	eachLayout(t, []*release{latest}, func(t *testing.T, _ string, l layout) { runScenarios(t, l) })
 }
 
 // pair is two processes of different versions on one backend. The first one writes, the second one reads.
@@ -27,7 +20,6 @@ type pair struct {
 	first, second *peer
 	kinds         []string // what the release supports in this layout
 	name          string   // of a lock that nobody has used
-	unordered     bool     // the tokens of the two versions cannot be compared
 }
 
 // scenario is one check on a pair. It applies where the release supports all that it needs.
@@ -49,7 +41,6 @@ var scenarios = []scenario{
 	{"leader", []string{"leader"}, excludes("leader", "leader")},
 	{"read-read", []string{"write"}, readersShare},
 	{"permits", []string{"semaphore"}, permitsAddUp},
-	{"permits-limit", []string{"semaphore"}, permitsStayWithinLimit},
 	{"fair-order", []string{"fair"}, queueIsShared},
 	{"long-queue", []string{"fair"}, longQueueIsShared},
 	{"other-kind", []string{"write"}, otherKindsAreRefused},
@@ -67,7 +58,6 @@ var scenarios = []scenario{
 	{"once", []string{"once"}, onceResult},
 	{"tick", []string{"tick"}, tickIsDone("tick")},
 	{"cron", []string{"cron"}, tickIsDone("cron")},
-	{"cron-not-repeated", []string{"cron"}, cronIsNotRepeated},
 	{"history", []string{"cron", "histories"}, historyIsShared},
 	{"job-calls", []string{"histories", "calls"}, callsShareTicks},
 	{"job-zone", []string{"histories", "calls"}, zoneIsShared},
@@ -75,36 +65,21 @@ var scenarios = []scenario{
 	{"idempotency-upload", []string{"once", "idempotency"}, uploadIsReplayed},
 	{"idempotency-redirect", []string{"once", "idempotency"}, redirectedRequestRunsOnce},
 	{"command", []string{"command"}, commandsExclude},
-	{"nested", []string{"nested"}, nestedRunJoins},
+	{"nested", []string{"command"}, nestedRunJoins},
 }
 
-func runScenarios(t *testing.T, l layout, r *release) {
-	old := r.tree(t)
-	supported := l.features(t, r)
-	kinds := supported.kinds()
-	if r.commit == "b907bf7" && l.name == "default" && supported["cron"] {
-		t.Run("job-history", func(t *testing.T) { historyIsAResult(t, l, old) })
-	}
-	if r.commit == "e5246f07" && l.name == "default" && supported["cron"] {
-		t.Run("job-actions", func(t *testing.T) { actionsRepeatNoTick(t, l, old) })
-	}
+func runScenarios(t *testing.T, l layout) {
+	old, supported := latest.tree(t), l.features(t, latest)
 	eachDirection(t, old, func(t *testing.T, first, second *tree) {
 		var a, b *peer
-		unordered := excepted(t, old, "token-order")
-	next:
 		for _, s := range scenarios {
-			for _, feature := range s.needs {
-				if !supported[feature] {
-					continue next
-				}
-			}
-			if excepted(t, old, s.name) {
+			if !supported.all(s.needs) {
 				continue
 			}
 			if a == nil {
 				a, b = l.connect(t, first, longTTL), l.connect(t, second, longTTL)
 			}
-			run := func(t *testing.T) { s.run(pair{t, l, old, a.within(t), b.within(t), kinds, newName(), unordered}) }
+			run := func(t *testing.T) { s.run(pair{t, l, old, a.within(t), b.within(t), supported.kinds(), newName()}) }
 			if !t.Run(s.name, run) {
 				a, b = nil, nil // they may still have requests in the background
 			}

@@ -14,9 +14,6 @@ import (
 
 // routesRemain compares what pawl serve responds: status codes, media types, JSON keys and the names of metrics.
 func routesRemain(t *testing.T, old, now shell) {
-	if !old.has("serve") {
-		t.Skip("the release has no HTTP routes")
-	}
 	was, is := startPage(old), startPage(now)
 	for _, route := range []string{
 		"GET /", "HEAD /", "GET /lock?store=main&name=NAME", "GET /live", "GET /locks.json", "GET /metrics", "GET /healthz",

@@ -89,9 +89,6 @@ func (s shell) hold(flagsAndName ...string) {
 // commandsExclude checks that pawl run of both versions means the same lock by the same URL.
 func commandsExclude(p pair) {
 	url := p.layout.url
-	if p.layout.driver == "redis-plain" && p.old.commit == "6ad6850" {
-		url = strings.Replace(url, "layout=plain", "layout=string", 1)
-	}
 	runExcludes(newShell(p.T, p.first.tree, url), newShell(p.T, p.second.tree, url), p.name)
 }
 

@@ -4,9 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
-	"strconv"
 	"strings"
-	"testing"
 	"time"
 
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
@@ -24,10 +22,6 @@ func holderIsVisible(p pair) {
 			p.Fatalf("%s: the %s process reads %+v, want %+v", kind, p.second.label, got, want)
 		}
 		g, w := got.Holders[0], want.Holders[0]
-		if p.layout.driver == "etcd" && kind == "semaphore" && p.second.commit == "97822b1" {
-			// The only key form that both releases count has the permits twice. This one shows the second as part of the ID.
-			g.ID = strings.TrimPrefix(g.ID, strconv.Itoa(g.Permits)+".")
-		}
 		if p.layout.driver == "redlock" && (g.Token == 0 || w.Token == 0) {
 			g.Token = w.Token // Whether a token is shown depends on which members respond in time.
 		}
@@ -60,7 +54,7 @@ func raisedToken(p pair) {
 	raised := p.second.lock("mutex", p.name)
 	p.ordered(response{Token: floor}, raised)
 	p.second.unlock(raised)
-	if next := p.first.lock("mutex", p.name); !p.unordered && next.Token <= raised.Token {
+	if next := p.first.lock("mutex", p.name); next.Token <= raised.Token {
 		p.Errorf("VIOLATION: token %d of the %s process follows token %d", next.Token, p.first.label, raised.Token)
 	}
 }
@@ -116,41 +110,6 @@ func tickIsDone(op string) func(pair) {
 	}
 }
 
-// cronIsNotRepeated accepts ErrMismatch, and so also applies where tickIsDone has an exception.
-func cronIsNotRepeated(p pair) {
-	q := request{Op: "cron", Name: p.name, Token: time.Now().Unix() - 1}
-	if !p.first.do(q).Ran {
-		p.Fatalf("the %s process did not run the tick", p.first.label)
-	}
-	if r := p.second.send(q); r.Ran {
-		p.Errorf("VIOLATION: the %s process ran the tick again", p.second.label)
-	} else if r.Status != "ok" && r.Status != "mismatch" {
-		p.Error(r.Error)
-	}
-}
-
-// historyIsAResult checks that a release without the history of jobs takes one for the result of a finished Once.
-func historyIsAResult(t *testing.T, l layout, release *tree) {
-	old, now := l.connect(t, release, longTTL), l.connect(t, workingTree(t), longTTL)
-	run := request{Op: "cron", Name: newName(), Token: time.Now().Unix() - 1}
-	history := "@job:cron:" + run.Name
-	if !now.do(run).Ran {
-		t.Fatal("the new process did not run the tick")
-	}
-	ls := newShell(t, release, l.url).run("ls", "--store-timeout", timeout.String(), "--json", "@job:")
-	if ls.code != 0 || strings.Contains(ls.stdout, history) {
-		t.Errorf("old pawl ls: exit code %d, want 0 and no lock %s: %s%s", ls.code, history, ls.stdout, ls.stderr)
-	}
-	if old.do(run).Ran {
-		t.Error("VIOLATION: the old process ran the tick again")
-	}
-	// A history is not JSON, so Once finds the result but cannot decode it.
-	if r := old.send(request{Op: "once", Name: history}); r.Ran || !strings.Contains(r.Error, "the recorded result is no string") {
-		t.Errorf("%sthe old process finds no finished Once at %s (ran: %v): %s",
-			testkit.ViolationIf(r.Ran), history, r.Ran, r.Error)
-	}
-}
-
 // historyIsShared checks that one version reads the history of a job that the other has written, and continues it.
 func historyIsShared(p pair) {
 	for i, writer := range []*peer{p.first, p.second} {
@@ -168,7 +127,7 @@ func historyIsShared(p pair) {
 	}
 }
 
-// uploadIsReplayed checks the record of a multipart request to a silent handler, which has fields that e5246f07 lacks.
+// uploadIsReplayed checks the record of a multipart request to a silent handler.
 func uploadIsReplayed(p pair) {
 	const want = "200 /orders/silent "
 	upload := request{Op: "post", Name: p.name, Kind: "--A\r\n\r\ninvoice\r\n--A--\r\n", Value: "silent"}
@@ -178,7 +137,7 @@ func uploadIsReplayed(p pair) {
 	}
 }
 
-// redirectedRequestRunsOnce sends the request that follows a redirect to both versions. e5246f07 refuses it.
+// redirectedRequestRunsOnce sends the request that follows a redirect to both versions.
 func redirectedRequestRunsOnce(p pair) {
 	p.first.do(request{Op: "post", Name: p.name, Kind: "before", Value: "redirect"})
 	next := request{Op: "post", Name: p.name, Kind: "after", Value: "order"}

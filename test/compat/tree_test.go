@@ -34,7 +34,7 @@ func workingTree(t *testing.T) *tree {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &tree{label: "new", dir: root, out: scratch, peerAPI: releases[len(releases)-1].peerAPI}
+	return &tree{label: "new", dir: root, out: scratch, peerAPI: latest.peerAPI}
 }
 
 // tree extracts the release into the cache directory, where the path stays the same and Go's build cache applies.

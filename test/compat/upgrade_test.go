@@ -3,37 +3,12 @@ package compat
 import (
 	"io"
 	"log"
-	"os"
-	"path"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/go-zookeeper/zk"
 )
-
-// excepted reports whether testdata/exceptions/COMMIT-processes.txt lists a scenario for the test
-// TestProcesses/BACKEND/LAYOUT/COMMIT/DIRECTION.
-func excepted(t *testing.T, old *tree, scenario string) bool {
-	text, err := os.ReadFile(filepath.Join("testdata", "exceptions", old.commit+"-processes.txt"))
-	if err != nil && !os.IsNotExist(err) {
-		t.Fatal(err)
-	}
-	matches := func(pattern, name string) bool {
-		ok, err := path.Match(pattern, name)
-		must(t, err)
-		return ok
-	}
-	n := strings.Split(t.Name(), "/")
-	for line := range strings.Lines(string(text)) {
-		if f := strings.Fields(line); len(f) > 1 && f[0] != "#" && matches(f[0], path.Join(n[1], n[2], n[4])) &&
-			slices.ContainsFunc(f[1:], func(pattern string) bool { return matches(pattern, scenario) }) {
-			return true
-		}
-	}
-	return false
-}
 
 // TestStoredData has a process of each commit in writers store all that outlives it, on every backend and layout. The
 // process exits, and after the migration of docs/upgrading.md, if its format needs one, a new process must find all of it.
@@ -64,7 +39,7 @@ func upgrade(t *testing.T, l layout, r *release) {
 	}
 	old.kill()
 
-	if r.format1 {
+	if r == format1 {
 		l.migrate(t, name+"tokens")
 	}
 
