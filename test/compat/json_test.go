@@ -98,8 +98,7 @@ func jsonKeys(t *testing.T, text string) []string {
 // jsonTagsRemain covers the keys that appear only in states that no test here reaches: each key that the source of the
 // release's output declares must still be declared somewhere.
 func jsonTagsRemain(t *testing.T, old, now shell) {
-	was := jsonTags(t, old.dir, "admin/data.go", "admin/export.go", "fence/handler.go", "cmd/pawl/bench/result.go", "cmd/pawl/internal/cli",
-		"cmd/pawl/internal/seckill/report.go", "cmd/pawl/internal/seckill/sale.go")
+	was := jsonTags(t, old.dir, "admin", "fence", "cmd/pawl")
 	if len(was) == 0 {
 		t.Fatal("the JSON tags of the release were not found")
 	}
