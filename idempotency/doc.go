@@ -20,8 +20,8 @@
 //	410  the request was processed, but its response was too large to store
 //	413  the body is larger than Options.MaxRequest
 //	422  the key was used for another request
-//	500  a mistake in the program or its configuration, such as a backend without Once; it is logged
-//	503  the backend is unavailable, the client is closed, or the handler's context ended and it wrote nothing
+//	500  the outcome is unknown, or there is a mistake in the configuration, such as a backend without Once
+//	503  the backend is unavailable, or the client is closed
 //
 // An outage of the backend is logged at most once a minute, with the number of requests that it has refused.
 //
@@ -36,19 +36,27 @@
 // and Hijack is not supported. A replay has the status, the body, and the headers and trailers that the handler set,
 // except Set-Cookie. Headers that outer middleware set are not stored.
 //
+// # Failures
+//
+// A failure may follow an effect, so a 5xx or a 408 is recorded and replayed like any other response. If it is safe to
+// run the handler again, let it set the header Retry-After: such a failure is not recorded. Neither are the statuses 409,
+// 425 and 429, nor a 307 or 308 to the same path and query.
+//
+// A panic is recorded as 500 with an unknown outcome, and then reaches the server. So is a handler that returns without a
+// status after its context has ended.
+//
 // # Frameworks
 //
 // A handler that returns without a status is recorded as 200, so errors must become responses inside the middleware.
 // net/http and chi need nothing more. For gin and echo, use the adapters in
 // https://github.com/pawl-lock/pawl/blob/main/docs/recipes.md#chi-gin-and-echo. With echo.WrapMiddleware alone, an error
-// reaches the client and its record is deleted, but a concurrent retry can get 200.
+// reaches the client, but a retry gets only its status, and a concurrent retry can get 200.
 //
 // # What is not guaranteed
 //
-// Nothing is recorded for a panic, for the statuses 408, 409, 425, 429 and 5xx, for a 307 or 308 to the same path and
-// query, or for a handler that returns without a status after its context has ended. A retry then runs the handler
-// again, as it does after a crash or a lost lease. If the first run had an effect, that effect is repeated. For work in
-// a SQL database, OnceInTx of package record prevents that. For a call to another service, pass a key on to it.
+// A retry runs the handler again after a crash, and while a run that has lost its lease is still going. If the first run
+// had an effect, that effect is repeated. For work in a SQL database, OnceInTx of package record prevents that. For a call
+// to another service, pass a key on to it.
 //
 // If the backend fails after the handler has run, the response is sent, and a warning in [pawl.Options.Logger] says
 // that it may not be recorded.

@@ -41,8 +41,9 @@ const wait = 2 * time.Second
 // concurrent use. opts may be nil. Middleware does no I/O, and its only error is [pawl.ErrInvalid].
 //
 // Keys are scoped by the result of user, so that nobody gets another's response. It must identify the authenticated
-// caller and be the same for a retry: an account ID, not a token that is refreshed. A request for which it is empty is
-// refused. Services that share a backend and its prefix share their keys, unless user adds the name of the service.
+// caller and be the same for a retry: an account ID, not a token that is refreshed. If tenants have their own account
+// IDs, it must include the tenant. A request for which it is empty is refused. Services that share a backend and its
+// prefix share their keys, unless user adds the name of the service.
 //
 // Put the middleware inside authentication, so that a replay is authorized too, and outside anything that reads the
 // body. The options of locks apply, except Wait.
@@ -96,7 +97,6 @@ type handler struct {
 // These end a run without a record.
 var (
 	errCallerLeft = errors.New("the request ended before the handler started")
-	errNoResponse = errors.New("the handler's context ended, and it wrote no response")
 	errRetryable  = errors.New("the response invites a retry")
 )
 
@@ -136,31 +136,39 @@ func (h *handler) once(w http.ResponseWriter, req *request) (out *recorder, stor
 	detach := context.AfterFunc(req.original.Context(), cancel)
 	defer detach()
 
-	stored, err = pawl.Once(ctx, h.locks, req.name, h.opts.Window, func(ctx context.Context) (record, error) {
-		detached := detach()
-		if !detached {
-			return record{}, errCallerLeft
-		}
-		out = newRecorder(w, h.opts.MaxResponse)
-		return h.run(ctx, req, out)
-	})
+	run := startRun(ctx, h.locks, req.name, h.opts.Window)
+	held, mayRun := run.await()
+	detached := detach()
+	if !mayRun || !detached {
+		stored, err = run.end(record{}, errCallerLeft)
+		return nil, stored, err
+	}
+
+	// The end is deferred so that a panic is recorded too. It then goes on to the server, with its stack.
+	result, runErr := unknownOutcome.record(req), error(nil)
+	defer func() { stored, err = run.end(result, runErr) }()
+
+	out = newRecorder(w, h.opts.MaxResponse)
+	result, runErr = h.run(held, req, out)
 	return out, stored, err
 }
 
-// run calls the handler. It returns what to record, or an error if a retry must run the handler again.
+// run calls the handler. It returns what to record, or errRetryable if a retry must run the handler again.
 func (h *handler) run(ctx context.Context, req *request, out *recorder) (record, error) {
 	ctx, cancel := context.WithTimeout(ctx, h.opts.Timeout)
 	defer cancel()
 	r := req.copy(ctx)
 	defer req.removeUploads(r)
 	h.call(out, r)
-	if out.status == 0 && ctx.Err() != nil {
-		return record{}, errNoResponse
-	}
-	if out.status == 0 {
+
+	switch {
+	case out.status == 0 && ctx.Err() != nil:
+		h.locks.Logger().Warn("idempotency: the handler's context ended, and it wrote no response; the outcome is unknown",
+			"name", req.name, "cause", context.Cause(ctx))
+		out.replaceWith(unknownOutcome)
+	case out.status == 0:
 		out.assumeOK()
-	}
-	if invitesRetry(out.status) || req.redirectsToItself(out) {
+	case out.invitesRetry(), req.redirectsToItself(out):
 		return record{}, errRetryable
 	}
 	return out.record(req), nil
@@ -171,29 +179,17 @@ func (h *handler) call(out *recorder, r *http.Request) {
 	returned := false
 	defer func() {
 		if !returned {
-			out.reopen(func(int) {}) // there is no record to delete
+			out.reopen(func() {})
 		}
 	}()
 	h.next.ServeHTTP(out, r)
 	returned = true
 }
 
-func invitesRetry(status int) bool {
-	switch status {
-	case http.StatusRequestTimeout, http.StatusConflict, http.StatusTooEarly, http.StatusTooManyRequests:
-		return true
-	}
-	return status >= 500
-}
-
 // finish responds to a request for which the handler has run. stored and err are the results of Once.
 func (h *handler) finish(w http.ResponseWriter, req *request, out *recorder, stored record, err error) {
 	log := h.locks.Logger()
 	switch {
-	case errors.Is(err, errNoResponse):
-		log.Warn("idempotency: "+errNoResponse.Error()+"; a retry runs it again", "name", req.name)
-		interrupted.send(w)
-		return
 	case errors.Is(err, errRetryable):
 	case errors.Is(err, pawl.ErrNoResult):
 		log.Warn("idempotency: the response is too large for the backend; a retry gets 410", "name", req.name,
@@ -211,7 +207,7 @@ func (h *handler) finish(w http.ResponseWriter, req *request, out *recorder, sto
 	}
 	// The server sends 200 by itself, unless a framework still has an error to write.
 	out.copyHeader()
-	out.reopen(func(status int) { h.lateStatus(req, stored.SilentRun, status) })
+	out.reopen(func() { h.lateStatus(req, stored.SilentRun, out) })
 }
 
 // replay responds to a request whose key has a record.
@@ -221,12 +217,10 @@ func (h *handler) replay(w http.ResponseWriter, req *request, stored record) {
 		h.refuse(w, req, errors.New("the name has a result that this middleware did not store"))
 	case !stored.isFor(req):
 		keyReused.send(w)
-	case stored.TooLarge:
-		markReplay(w)
-		notStored(stored.Status).send(w)
+	case stored.SilentRun != "":
+		h.replaySilence(w, req, stored)
 	default:
-		markReplay(w)
-		stored.send(w)
+		stored.replay(w)
 	}
 }
 

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"net/http/httptest"
 	"strings"
 	"sync"
 	"testing"
@@ -79,65 +78,6 @@ func TestReplay(t *testing.T) {
 	})
 }
 
-func TestNothingIsRecorded(t *testing.T) {
-	for _, status := range []int{408, 409, 425, 429, 500, 503, 599} {
-		inFakeTime(t, fmt.Sprint("for status ", status), func(t *testing.T, s *service) {
-			s.handle = firstRun(func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "not now", status) })
-			s.want(s.replica(), post(), fmt.Sprint(status, " not now"))
-			s.want(s.replica(), post(), "201 charge 2")
-		})
-	}
-	for _, value := range []any{"a bug", http.ErrAbortHandler} {
-		inFakeTime(t, fmt.Sprint("for a panic with ", value), func(t *testing.T, s *service) {
-			s.handle = firstRun(func(w http.ResponseWriter, _ *http.Request) {
-				fmt.Fprint(w, "half")
-				panic(value)
-			})
-			w := httptest.NewRecorder()
-			if got := panicOf(func() { s.replica().ServeHTTP(w, post()) }); got != value || w.Body.Len() > 0 {
-				t.Errorf("the server saw the panic %v and the body %q", got, w.Body)
-			}
-			s.want(s.replica(), post(), "201 charge 2")
-		})
-	}
-	inFakeTime(t, "for an invalid status", func(t *testing.T, s *service) {
-		s.handle = firstRun(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(42) })
-		if panicOf(func() { s.replica().ServeHTTP(httptest.NewRecorder(), post()) }) == nil {
-			t.Error("no panic, unlike in net/http")
-		}
-		s.want(s.replica(), post(), "201 charge 2")
-	})
-	for name, test := range map[string]struct {
-		end   func(*service, replica)
-		cause error
-	}{
-		"the timeout":  {func(*service, replica) { time.Sleep(time.Minute) }, context.DeadlineExceeded},
-		"a lost lease": {func(s *service, _ replica) { s.backend.Expire(nameOf("ann", "k")) }, pawl.ErrLost},
-		"Close":        {func(_ *service, h replica) { h.locks.Close() }, pawl.ErrClosed},
-	} {
-		inFakeTime(t, "for a handler that gives up at "+name, func(t *testing.T, s *service) {
-			s.handle = firstRun(func(w http.ResponseWriter, r *http.Request) {
-				w.WriteHeader(http.StatusEarlyHints) // this is no response
-				<-r.Context().Done()
-				if cause := context.Cause(r.Context()); !errors.Is(cause, test.cause) {
-					t.Errorf("the context ended with %v", cause)
-				}
-			})
-			h := s.replica()
-			wait := s.start(h, post(), "503 problem: The request was interrupted")
-			test.end(s, h)
-			wait()
-			s.want(s.replica(), post(), "201 charge 2")
-		})
-	}
-}
-
-func panicOf(f func()) (value any) {
-	defer func() { value = recover() }()
-	f()
-	return nil
-}
-
 func TestDuplicateDuringARun(t *testing.T) {
 	for where, second := range map[string]func(*service, replica) replica{
 		"same process":  func(_ *service, first replica) replica { return first },
@@ -166,9 +106,10 @@ func TestDuplicateDuringARun(t *testing.T) {
 		})
 		failSlowly := firstRun(func(w http.ResponseWriter, _ *http.Request) {
 			time.Sleep(time.Second)
+			w.Header().Set("Retry-After", "1")
 			w.WriteHeader(http.StatusBadGateway)
 		})
-		inFakeTime(t, where+"/runs if the first fails", func(t *testing.T, s *service) {
+		inFakeTime(t, where+"/runs if the first invites a retry", func(t *testing.T, s *service) {
 			s.handle = failSlowly
 			a := s.replica()
 			defer s.start(a, post(), "502")()

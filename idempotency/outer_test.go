@@ -3,6 +3,7 @@ package idempotency
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 	"testing"
 	"time"
@@ -33,29 +34,32 @@ func TestLateStatus(t *testing.T) {
 		status       int
 		first, retry string
 	}{
-		"of a failure":    {func() {}, 500, "500 late", "201 charge 2"},
-		"of a refusal":    {func() {}, 402, "402 late", "201 charge 2"},
+		"of a failure":    {func() {}, 500, "500 late", "replay 500 problem"},
+		"of a refusal":    {func() {}, 402, "402 late", "replay 402 problem"},
+		"of a conflict":   {func() {}, 409, "409 late", "201 charge 2"},
 		"of a success":    {func() {}, 200, "200 late", "replay 200"},
-		"after a panic":   {func() { panic("failed") }, 500, "500 late", "201 charge 2"},
-		"after a timeout": {func() { time.Sleep(2 * time.Minute) }, 500, "503 problem", "201 charge 2"},
+		"after a panic":   {func() { panic("failed") }, 500, "500 late", "replay " + outcomeUnknown},
+		"after a timeout": {func() { time.Sleep(2 * time.Minute) }, 500, outcomeUnknown, "replay " + outcomeUnknown},
 	} {
 		inFakeTime(t, name, func(t *testing.T, s *service) {
 			s.want(s.withLateStatus(s.replica(), c.work, func() int { return c.status }), post(), c.first)
 			s.want(s.replica(), post(), c.retry)
 		})
 	}
-	inFakeTime(t, "leaves the record of another run", func(t *testing.T, s *service) {
-		s.opts.Window = time.Second
-		s.want(s.withLateStatus(s.replica(), func() {}, func() int {
-			time.Sleep(2 * time.Second)
-			s.handle = func(http.ResponseWriter, *http.Request, int) {}
-			s.want(s.replica(), post(), "200")
-			return 500
-		}), post(), "500 late")
-		s.want(s.replica(), post(), "replay 200")
-		s.wantRuns(2)
-	})
-	inFakeTime(t, "is sent and logged if the record cannot be deleted", func(t *testing.T, s *service) {
+	for _, status := range []int{409, 500} {
+		inFakeTime(t, fmt.Sprint(status, " leaves the record of another run"), func(t *testing.T, s *service) {
+			s.opts.Window = time.Second
+			s.want(s.withLateStatus(s.replica(), func() {}, func() int {
+				time.Sleep(2 * time.Second)
+				s.handle = func(http.ResponseWriter, *http.Request, int) {}
+				s.want(s.replica(), post(), "200")
+				return status
+			}), post(), fmt.Sprint(status, " late"))
+			s.want(s.replica(), post(), "replay 200")
+			s.wantRuns(2)
+		})
+	}
+	inFakeTime(t, "is sent and logged if it cannot be recorded", func(t *testing.T, s *service) {
 		h := s.replica()
 		s.want(s.withLateStatus(h, func() {}, func() int {
 			h.locks.Close()
@@ -86,8 +90,8 @@ func TestOuterLease(t *testing.T) {
 			defer cancel()
 			ctx = lock(t, s, "account", 5*time.Second).Context(ctx)
 			ctx = lock(t, s, "cart", 0).Context(ctx)
-			s.want(s.replica(), post().WithContext(ctx), "503 problem")
-			s.want(s.replica(), post(), "201 charge 2")
+			s.want(s.replica(), post().WithContext(ctx), outcomeUnknown)
+			s.want(s.replica(), post(), "replay "+outcomeUnknown)
 		})
 	}
 	inFakeTime(t, "is ignored if the request does not depend on it", func(t *testing.T, s *service) {

@@ -27,8 +27,8 @@ var (
 		"The server cannot check the Idempotency-Key. Its log says why."}
 	unavailable = &problem{http.StatusServiceUnavailable,
 		"The Idempotency-Key cannot be checked now. Retry later with the same key."}
-	interrupted = &problem{http.StatusServiceUnavailable,
-		"The request was interrupted, and its outcome is unknown. Retry later with the same Idempotency-Key."}
+	unknownOutcome = &problem{http.StatusInternalServerError, "The request was interrupted, and its outcome is unknown. " +
+		"It is not run again with this Idempotency-Key. Find out whether it has had an effect before you use a new key."}
 )
 
 func bodyTooLarge(limit int64) *problem {
@@ -46,16 +46,30 @@ func notStored(status int) *problem {
 		", but its response was too large to store. Do not repeat it with a new key."}
 }
 
-// send writes p as problem details (RFC 9457).
+// failedLate is the response to the retry of a request of which only the status was recorded: see late.go.
+func failedLate(status int) *problem {
+	return &problem{status, "A request with this Idempotency-Key has failed with this status. It is not run again."}
+}
+
+const problemType = "application/problem+json"
+
+// record returns what to store for req if p is its response.
+func (p *problem) record(req *request) record {
+	return record{Fingerprint: req.fingerprint, Multipart: req.multipart, Status: p.status,
+		Header: changes{"Content-Type": {[]byte(problemType)}}, Body: p.body()}
+}
+
 func (p *problem) send(w http.ResponseWriter) {
-	w.Header().Set("Content-Type", "application/problem+json")
-	if p.status == http.StatusConflict || p.status == http.StatusServiceUnavailable {
+	w.Header().Set("Content-Type", problemType)
+	if p == inProgress || p == unavailable {
 		w.Header().Set("Retry-After", "1")
 	}
 	w.WriteHeader(p.status)
-	json.NewEncoder(w).Encode(map[string]any{
-		"title":  http.StatusText(p.status),
-		"status": p.status,
-		"detail": p.detail,
-	})
+	w.Write(p.body())
+}
+
+// body returns p as problem details (RFC 9457).
+func (p *problem) body() []byte {
+	text, _ := json.Marshal(map[string]any{"title": http.StatusText(p.status), "status": p.status, "detail": p.detail}) // cannot fail
+	return append(text, '\n')
 }

@@ -21,7 +21,7 @@ type record struct {
 	Trailer     changes `json:"trailer,omitempty"`
 }
 
-func (r record) isValid() bool { return r.Fingerprint != "" && r.Status >= 200 && r.Status < 500 }
+func (r record) isValid() bool { return r.Fingerprint != "" && r.Status >= 200 && r.Status <= 999 }
 
 // withoutResponse returns what is stored of r if its response is too large.
 func (r record) withoutResponse() record {
@@ -38,8 +38,13 @@ func (r record) Short() resultjson.Short {
 // size is at least three quarters of the length of r's headers, body and trailers in JSON.
 func (r record) size() int { return r.Header.size() + len(r.Body) + r.Trailer.size() }
 
-// send writes the stored response to w.
-func (r record) send(w http.ResponseWriter) {
+// replay writes the stored response to w.
+func (r record) replay(w http.ResponseWriter) {
+	markReplay(w)
+	if r.TooLarge {
+		notStored(r.Status).send(w)
+		return
+	}
 	r.Header.applyTo(w.Header())
 	w.WriteHeader(r.Status)
 	if len(r.Body) > 0 {

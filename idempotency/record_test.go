@@ -146,9 +146,19 @@ func TestLargeResponse(t *testing.T) {
 		s.want(s.replica(), post(), "201 charge 1")
 		s.want(s.replica(), post(), gone+" with status 201")
 	})
-	inFakeTime(t, "with status 500 is not recorded", func(t *testing.T, s *service) {
+	inFakeTime(t, "with status 500 is recorded as done", func(t *testing.T, s *service) {
 		s.opts.MaxResponse = 10
 		s.handle = firstRun(func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "the bank is down", 500) })
+		s.want(s.replica(), post(), "500 the bank is down")
+		s.want(s.replica(), post(), gone+" with status 500")
+		s.wantRuns(1)
+	})
+	inFakeTime(t, "with status 500 and Retry-After is not recorded", func(t *testing.T, s *service) {
+		s.opts.MaxResponse = 10
+		s.handle = firstRun(func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Retry-After", "1")
+			http.Error(w, "the bank is down", 500)
+		})
 		s.want(s.replica(), post(), "500 the bank is down")
 		s.want(s.replica(), post(), "201 charge 2")
 	})

@@ -4,6 +4,7 @@ import (
 	"crypto/rand"
 	"fmt"
 	"maps"
+	"math"
 	"net/http"
 	"strings"
 	"time"
@@ -24,8 +25,9 @@ type recorder struct {
 	body    []byte
 	started bool // the status and the buffered body were written to w
 
-	silentRun string           // a random ID, if the handler returned without a status
-	onLate    func(status int) // set by reopen
+	replaced  bool   // the response is a problem of the middleware, to which nothing may be added
+	silentRun string // a random ID, if the handler returned without a status
+	onLate    func() // set by reopen
 }
 
 func newRecorder(w http.ResponseWriter, limit int) *recorder {
@@ -47,13 +49,16 @@ func (r *recorder) WriteHeader(status int) {
 	r.status = status
 	r.written = r.header.Clone()
 	if r.onLate != nil {
-		r.onLate(status)
+		r.onLate()
 		r.start()
 	}
 }
 
 // Write never reports an error of the connection, since a disconnect must not stop the handler.
 func (r *recorder) Write(p []byte) (int, error) {
+	if r.replaced {
+		return 0, http.ErrHandlerTimeout
+	}
 	r.WriteHeader(http.StatusOK)
 	if len(p) > 0 && (r.status == http.StatusNoContent || r.status == http.StatusNotModified) {
 		return 0, http.ErrBodyNotAllowed
@@ -109,13 +114,33 @@ func (r *recorder) assumeOK() {
 	r.WriteHeader(http.StatusOK)
 }
 
+// replaceWith responds with p in place of a handler that has written no status. Its headers do not describe p.
+func (r *recorder) replaceWith(p *problem) {
+	r.header = r.outer.Clone()
+	r.limit = math.MaxInt
+	p.send(r)
+	r.replaced = true
+}
+
+// invitesRetry reports whether the response says that the request has had no effect, or that it is safe to repeat.
+// A failure says so only by a Retry-After of the handler, since it may follow the effect.
+func (r *recorder) invitesRetry() bool {
+	switch {
+	case r.status == http.StatusConflict, r.status == http.StatusTooEarly, r.status == http.StatusTooManyRequests:
+		return true
+	case r.status == http.StatusRequestTimeout, r.status >= http.StatusInternalServerError:
+		return len(changesBetween(r.outer, r.written)["Retry-After"]) > 0
+	}
+	return false
+}
+
 // reopen discards the buffered response, and passes later writes on to w. It is for a framework that keeps r after the
 // handler has ended, to write an error. onLate is called before such a status is sent.
-func (r *recorder) reopen(onLate func(status int)) {
+func (r *recorder) reopen(onLate func()) {
 	if r.started {
 		return
 	}
-	*r = recorder{w: r.w, header: r.w.Header(), onLate: onLate}
+	*r = recorder{w: r.w, outer: r.w.Header().Clone(), header: r.w.Header(), onLate: onLate}
 }
 
 // send writes the rest of the response to w, after the handler has returned.

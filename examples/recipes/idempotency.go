@@ -34,6 +34,7 @@ func CreateOrder(locks *pawl.Client, db *sql.DB, records record.Table, user func
 		key := fmt.Sprintf("order:%q:%s", user(r), cmp.Or(sent, rand.Text())) // with OptionalKey, sent can be empty
 		id, err := record.OnceInTx(r.Context(), locks, db, records, key, 24*time.Hour, insert)
 		if err != nil {
+			w.Header().Set("Retry-After", "1") // OnceInTx makes it safe to run this handler again
 			http.Error(w, "try again later", http.StatusServiceUnavailable)
 			return
 		}

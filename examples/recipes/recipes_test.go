@@ -52,40 +52,38 @@ func openDatabase(t *testing.T, createTable string) (*sql.DB, record.Table) {
 	return db, records
 }
 
-func TestOrderIsCreatedOnceDespiteAPanicAfterTheCommit(t *testing.T) {
+func TestOrderIsCreatedOnceDespiteFailures(t *testing.T) {
 	db, records := openDatabase(t, "CREATE TABLE orders (id INTEGER PRIMARY KEY)")
+	var inserts atomic.Int32
 	insert := func(ctx context.Context, tx *sql.Tx) (id int64, err error) {
 		err = tx.QueryRowContext(ctx, "INSERT INTO orders DEFAULT VALUES RETURNING id").Scan(&id)
+		if inserts.Add(1) == 1 {
+			return 0, errors.New("the stock service is down")
+		}
 		return id, err
 	}
-	locks := client(t, memlock.New())
 	user := func(r *http.Request) string { return r.Header.Get("User") }
-	var runs atomic.Int32
-	routes, err := Routes(locks, user, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		CreateOrder(locks, db, records, user, insert)(w, r)
-		if runs.Add(1) == 1 {
-			panic("after the commit")
+	replica := func() http.Handler { // with a backend of its own, as after a loss of its data
+		locks := client(t, memlock.New())
+		routes, err := Routes(locks, user, CreateOrder(locks, db, records, user, insert))
+		if err != nil {
+			t.Fatal(err)
 		}
-	}))
-	if err != nil {
-		t.Fatal(err)
+		return routes
 	}
-	order := func(user, key string) (response string) {
-		defer func() {
-			if value := recover(); value != nil {
-				response = fmt.Sprint(value)
-			}
-		}()
+	order := func(routes http.Handler, user, key string) string {
 		r, w := httptest.NewRequest("POST", "/orders", nil), httptest.NewRecorder()
 		r.Header.Set("User", user)
 		r.Header.Set("Idempotency-Key", key)
 		routes.ServeHTTP(w, r)
 		return strings.TrimSpace(fmt.Sprint(w.Code, " ", w.Body))
 	}
-	got := []string{order("ann", `"k"`), order("ann", "k"), order("ann", "k"), order("bob", "k")}
-	want := []string{"after the commit", "201 order 1", "201 order 1", "201 order 2"}
-	if !slices.Equal(got, want) || runs.Load() != 3 {
-		t.Errorf("VIOLATION: %q in %d runs, want %q in 3", got, runs.Load(), want)
+
+	a, b := replica(), replica()
+	got := []string{order(a, "ann", "k"), order(a, "ann", `"k"`), order(a, "ann", "k"), order(b, "ann", "k"), order(a, "bob", "k")}
+	want := []string{"503 try again later", "201 order 1", "201 order 1", "201 order 1", "201 order 2"}
+	if !slices.Equal(got, want) || inserts.Load() != 3 {
+		t.Errorf("VIOLATION: %q after %d inserts, want %q after 3", got, inserts.Load(), want)
 	}
 }
 

@@ -154,6 +154,7 @@ func reply(w http.ResponseWriter, text string, err error) {
 		http.Error(w, err.Error(), http.StatusConflict)
 	default:
 		log.Print(err)
+		w.Header().Set("Retry-After", "1") // Each handler is safe to repeat, so the middleware must not replay this.
 		http.Error(w, "please try again", http.StatusServiceUnavailable)
 	}
 }

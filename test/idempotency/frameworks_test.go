@@ -15,6 +15,7 @@ import (
 	"github.com/gin-gonic/gin"
 	echo4 "github.com/labstack/echo/v4"
 	echo5 "github.com/labstack/echo/v5"
+
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/idempotency"
 	"github.com/pawl-lock/pawl/memlock"
@@ -94,9 +95,9 @@ var outcomes = map[string]outcome{
 	"success":  {succeed, 201, 201, 1},
 	"silence":  {staySilent, 200, 200, 1},
 	"declined": {decline, 402, 402, 1},
-	"failure":  {fail, 500, 201, 2},
-	"panic":    {crash, 500, 201, 2},
-	"timeout":  {timeOut, 503, 201, 2},
+	"failure":  {fail, 500, 500, 1},
+	"panic":    {crash, 500, 500, 1},
+	"timeout":  {timeOut, 500, 500, 1},
 }
 
 // One retry arrives during the first run, and one after it.
@@ -112,7 +113,7 @@ func TestRetries(t *testing.T) {
 				synctest.Wait()
 				concurrent := post(t, h, "/orders/7", "k", o.retry)
 				first.Wait()
-				if o.runs == 2 {
+				if name == "panic" { // The framework responds to the first request.
 					recorded = concurrent
 				}
 				replay := post(t, h, "/orders/7", "k", o.retry)
@@ -121,7 +122,7 @@ func TestRetries(t *testing.T) {
 					t.Errorf("the response is %q, and its replay %q", recorded.Body, body)
 				}
 				for _, w := range []*httptest.ResponseRecorder{recorded, replay} {
-					if header := w.Result().Header; header.Get("Order") != "7" {
+					if header := w.Result().Header; header.Get("Order") != "7" && name != "panic" && name != "timeout" {
 						t.Errorf("the handler's header is not in %v", header)
 					}
 				}
@@ -153,9 +154,6 @@ func TestEchoWithoutTheAdapter(t *testing.T) {
 		"echo5": echo5Router(echo5.WrapMiddleware),
 	} {
 		for name, o := range outcomes {
-			if name == "declined" {
-				o.retry, o.runs = 201, 2 // the status comes too late to be recorded
-			}
 			inFakeTime(t, framework+"/"+name, func(t *testing.T, idempotent middleware) {
 				runs := 0
 				h := route(idempotent, o.payment(&runs))
@@ -173,12 +171,15 @@ func TestGinResponses(t *testing.T) {
 		outer, handler gin.HandlerFunc
 		status, runs   int
 	}{
-		"Status":                    {next, func(c *gin.Context) { c.Status(204) }, 204, 1},
-		"AbortWithStatus":           {next, func(c *gin.Context) { c.AbortWithStatus(402) }, 402, 1},
-		"AbortWithError":            {ginErrors, func(c *gin.Context) { c.AbortWithError(402, errDeclined) }, 402, 1},
-		"Redirect":                  {next, func(c *gin.Context) { c.Redirect(303, "/done") }, 303, 1},
-		"Error, unhandled":          {next, func(c *gin.Context) { c.Error(errDeclined) }, 500, 2},
-		"Error, handled outside":    {ginErrors, func(c *gin.Context) { c.Error(errDeclined) }, 402, 2},
+		"Status":           {next, func(c *gin.Context) { c.Status(204) }, 204, 1},
+		"AbortWithStatus":  {next, func(c *gin.Context) { c.AbortWithStatus(402) }, 402, 1},
+		"AbortWithError":   {ginErrors, func(c *gin.Context) { c.AbortWithError(402, errDeclined) }, 402, 1},
+		"Redirect":         {next, func(c *gin.Context) { c.Redirect(303, "/done") }, 303, 1},
+		"Error, unhandled": {next, func(c *gin.Context) { c.Error(errDeclined) }, 500, 1},
+		"Retry-After": {next, func(c *gin.Context) {
+			c.Header("Retry-After", "1")
+			c.AbortWithStatus(503)
+		}, 503, 2},
 		"Error of outer middleware": {func(c *gin.Context) { c.Error(errDeclined) }, next, 200, 1},
 		"Error after the response": {next, func(c *gin.Context) {
 			c.JSON(201, "paid")
@@ -189,12 +190,12 @@ func TestGinResponses(t *testing.T) {
 			c.Error(errors.New("no mail was sent"))
 		}, 204, 1},
 		"Error, with a default status": {func(c *gin.Context) { c.Status(201) },
-			func(c *gin.Context) { c.Error(errDeclined) }, 500, 2},
+			func(c *gin.Context) { c.Error(errDeclined) }, 500, 1},
 		"Error after the default status": {func(c *gin.Context) { c.Status(201) }, func(c *gin.Context) {
 			c.Status(201)
 			c.Error(errors.New("no mail was sent"))
 		}, 201, 1},
-		"JSON that cannot be encoded": {next, func(c *gin.Context) { c.JSON(200, make(chan int)) }, 500, 2},
+		"JSON that cannot be encoded": {next, func(c *gin.Context) { c.JSON(200, make(chan int)) }, 500, 1},
 		"Status after the timeout": {next, func(c *gin.Context) {
 			time.Sleep(2 * timeout)
 			c.Status(200)
@@ -209,4 +210,16 @@ func TestGinResponses(t *testing.T) {
 			wantRuns(t, runs, want.runs)
 		})
 	}
+}
+
+// The status of outer middleware comes too late to be recorded.
+func TestGinErrorThatIsHandledOutside(t *testing.T) {
+	inFakeTime(t, "402", func(t *testing.T, idempotent middleware) {
+		runs := 0
+		r := ginEngine(ginErrors, Gin(idempotent))
+		r.POST("/", func(*gin.Context) { runs++ }, func(c *gin.Context) { c.Error(errDeclined) })
+		post(t, r, "/", "k", 402)
+		post(t, r, "/", "k", 500)
+		wantRuns(t, runs, 1)
+	})
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/gin-gonic/gin"
 )
 
-// Gin adapts the result of idempotency.Middleware to gin. If a handler only calls c.Error, nothing is recorded, and the
-// response is 500 unless outer middleware writes another. A handler that fails after c.Status must also call c.Abort.
+// Gin adapts the result of idempotency.Middleware to gin. If a handler only calls c.Error, 500 is recorded, even if outer
+// middleware then writes another status. A handler that fails after c.Status must also call c.Abort.
 func Gin(idempotent func(http.Handler) http.Handler) gin.HandlerFunc {
 	return func(c *gin.Context) {
 		writer, request := c.Writer, c.Request
