@@ -283,6 +283,7 @@ var mutants = map[string]map[string]hooks{
 	"once/an error is not recorded":             {"records nothing": recordsNothing},
 	"once/a crash before the record":            {"gives every holder the token 1": forgetsToken},
 	"once/a paused run cannot overwrite":        {"records nothing": recordsNothing},
+	"once/a success after a loss":               {"records nothing": recordsNothing},
 	"once/for a window":                         {"records for ever": recordsForEver},
 	"schedule/one run for each tick":            {"records nothing": recordsNothing},
 	"schedule/an error counts as a run":         {"records nothing": recordsNothing},

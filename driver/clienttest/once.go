@@ -146,6 +146,31 @@ var onceCases = []Case{
 		},
 	},
 	{
+		Name: "a success after a loss",
+		Sentence: "A run that succeeds after its lease has ended is recorded if no other run has begun, and its caller " +
+			"gets ErrLost.",
+		with: recordsOnce,
+		check: func(c *run) {
+			a, b := c.node(pawl.Options{TTL: c.shortTTL(), NoKeepalive: true}), c.node(pawl.Options{})
+			for ran := false; !ran; {
+				_, err := pawl.Once(c.ctx, a.Client, c.name, c.longTTL(), func(ctx context.Context) (order, error) {
+					ran = true
+					c.mustExpire("the context of a run without renewals", pawl.FromContext(ctx, c.name), ctx.Done())
+					return order{ID: 1}, nil
+				})
+				if ran || !slow(err) {
+					c.mustBe("the late run", err, pawl.ErrLost)
+				}
+			}
+			got, err := pawl.Once(c.ctx, b.Client, c.name, c.longTTL(), func(context.Context) (order, error) {
+				return order{ID: 2}, nil
+			})
+			if err != nil || got.ID != 1 { // no violation: on a stalled machine, the second attempt to record can fail too
+				c.failf("the next caller: got %+v, %v, want the result of the late run", got, err)
+			}
+		},
+	},
+	{
 		Name:     "a result that is too large",
 		Sentence: "A result above the backend's limit is an error for every caller, and the function runs only once.",
 		with:     recordsOnce,

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"database/sql"
+	"errors"
 	"log/slog"
 	"reflect"
 	"strings"
@@ -37,5 +38,38 @@ func TestResultWithAnUnexportedFieldWarnsOnce(t *testing.T) {
 	}
 	if got := log.String(); strings.Count(got, "level=WARN") != 1 || !strings.Contains(got, field.Name) {
 		t.Errorf("want one warning about %s, got:\n%s", field.Name, got)
+	}
+}
+
+func TestResultOfWhichJSONKeepsNothingIsRefused(t *testing.T) {
+	t.Parallel()
+	type receipt struct{ cents int }
+	d := openSQLite(t, "immediate")
+	charge := func(context.Context, *sql.Tx) (*receipt, error) {
+		t.Error("VIOLATION: the function ran, and later callers will get an empty result")
+		return &receipt{1}, nil
+	}
+	if _, err := record.OnceInTx(t.Context(), nil, d.DB, d.Table, "k", day, charge); !errors.Is(err, pawl.ErrInvalid) {
+		t.Errorf("got %v, want ErrInvalid", err)
+	}
+
+	// A run that is recorded with such a type still counts.
+	_, err := record.OnceInTx(t.Context(), nil, d.DB, d.Table, "k", day, func(context.Context, *sql.Tx) (struct{}, error) {
+		return struct{}{}, nil
+	})
+	if _, again := record.OnceInTx(t.Context(), nil, d.DB, d.Table, "k", day, charge); err != nil || again != nil {
+		t.Errorf("the first run: %v; the next call: %v", err, again)
+	}
+}
+
+func TestLargeIDInAnInterfaceIsReplayedExactly(t *testing.T) {
+	t.Parallel()
+	const id = int64(1<<62 + 1)
+	d := openSQLite(t, "immediate")
+	for range 2 {
+		v, err := record.OnceInTx(t.Context(), nil, d.DB, d.Table, "k", day, func(context.Context, *sql.Tx) (any, error) { return id, nil })
+		if err != nil || v != id {
+			t.Errorf("VIOLATION: got %v, %v, want %v", v, err, id)
+		}
 	}
 }

@@ -1,9 +1,11 @@
-// Package resultjson encodes the result of a Once as JSON, and warns about types that lose data that way.
+// Package resultjson encodes and decodes the result of a Once as JSON, and finds the types that lose data that way.
 package resultjson
 
 import (
+	"cmp"
 	"encoding"
 	"encoding/json"
+	"fmt"
 	"reflect"
 	"slices"
 	"sync"
@@ -31,6 +33,28 @@ func Marshal(v any, warn func(msg string, args ...any)) ([]byte, error) {
 	return json.Marshal(v)
 }
 
+// checked has the result of Check for each type.
+var checked sync.Map
+
+// Check returns an error if T has data of which its JSON keeps nothing.
+func Check[T any]() error {
+	t := reflect.TypeFor[T]()
+	result, known := checked.Load(t)
+	if !known {
+		p := position{t: t}
+		if isBetterByPointer(t) {
+			p.access = addressedHere
+		}
+		if f := fieldsAt(p); f.lost != "" && !f.anyKept {
+			result = fmt.Errorf("JSON keeps nothing of the result type %s, since its fields, such as %s, are unexported: "+
+				"export them, give the type JSON methods, or return struct{} if later callers need no result", t, f.lost)
+		}
+		checked.Store(t, result)
+	}
+	err, _ := result.(error)
+	return err
+}
+
 // Short is the JSON that is stored in place of a result that is too large for the backend. Later callers get it as the
 // result. The type is internal, so only pawl's own results can have a short form.
 type Short []byte
@@ -38,12 +62,17 @@ type Short []byte
 // Shortener is a result that has a [Short] form.
 type Shortener interface{ Short() Short }
 
-// examine adds t to addressed. Package json calls a marshaler with a pointer receiver, such as that of big.Int, only for
-// a value that it can address. So a type that would lose data is encoded through a pointer if that loses none. Any other
-// type is encoded as a value, which is how its results are stored.
+// isBetterByPointer reports whether t is encoded through a pointer. Package json calls a marshaler with a pointer receiver,
+// such as that of big.Int, only for a value that it can address. So a type that would lose data is encoded through a
+// pointer if that loses none. Any other type is encoded as a value, which is how its results are stored.
+func isBetterByPointer(t reflect.Type) bool {
+	return fieldsAt(position{t: t}).lost != "" && fieldsAt(position{t: t, access: addressedHere}).lost == ""
+}
+
+// examine adds t to addressed.
 func examine(t reflect.Type, warn func(msg string, args ...any)) (byPointer bool) {
-	lost := walker{}.lostField(position{t: t})
-	byPointer = lost != "" && walker{}.lostField(position{t: t, access: addressedHere}) == ""
+	lost := fieldsAt(position{t: t}).lost
+	byPointer = isBetterByPointer(t)
 	_, known := addressed.LoadOrStore(t, byPointer)
 	if lost != "" && !byPointer && !known {
 		warn("pawl: the result of a Once has an unexported field, which later callers get empty: "+
@@ -66,43 +95,57 @@ const (
 	addressedHere        // only if Marshal passes a pointer
 )
 
-// walker has the positions that were visited, so that a recursive type ends.
-type walker map[position]bool
+// fields says what the JSON of a type has. It cannot tell what an interface will hold, and counts that as kept.
+type fields struct {
+	lost    string // the first field that the JSON lacks, as "type.field", or ""
+	anyKept bool
 
-// lostField returns the first field at p that its JSON lacks, as "type.field", or "". It cannot tell what an interface
-// will hold.
-func (w walker) lostField(p position) string {
-	if w[p] || p.marshalsItself() || hasNoData(p.t) {
-		return ""
-	}
-	w[p] = true
-	switch p.t.Kind() {
-	case reflect.Pointer, reflect.Slice:
-		return w.lostField(position{t: p.t.Elem(), access: addressable})
-	case reflect.Array:
-		return w.lostField(position{t: p.t.Elem(), access: p.access})
-	case reflect.Map:
-		return w.lostField(position{t: p.t.Elem()})
-	case reflect.Struct:
-		return w.lostInStruct(p)
-	}
-	return ""
+	visited map[position]bool // so that a recursive type ends
 }
 
-func (w walker) lostInStruct(p position) string {
-	for i := range p.t.NumField() {
-		f := p.t.Field(i)
+func fieldsAt(p position) *fields {
+	f := &fields{visited: map[position]bool{}}
+	f.walk(p)
+	return f
+}
+
+func (f *fields) walk(p position) {
+	if f.visited[p] || hasNoData(p.t) {
+		return
+	}
+	f.visited[p] = true
+	switch kind := p.t.Kind(); {
+	case p.marshalsItself():
+		f.anyKept = true
+	case kind == reflect.Pointer, kind == reflect.Slice:
+		f.walk(position{t: p.t.Elem(), access: addressable})
+	case kind == reflect.Array:
+		f.walk(position{t: p.t.Elem(), access: p.access})
+	case kind == reflect.Map:
+		f.anyKept = true // its keys
+		f.walk(position{t: p.t.Elem()})
+	case kind == reflect.Struct:
+		f.walkStruct(p)
+	default:
+		f.anyKept = true
+	}
+}
+
+func (f *fields) walkStruct(p position) {
+	for field := range p.t.Fields() {
 		switch {
-		case f.Name == "_", f.Tag.Get("json") == "-", hasNoData(f.Type), isProtobufState(p.t, f):
-		case f.IsExported(), f.Anonymous && withoutPointer(f.Type).Kind() == reflect.Struct: // its fields are promoted
-			if lost := w.lostField(position{t: f.Type, access: p.access}); lost != "" {
-				return lost
-			}
+		case field.Name == "_", field.Tag.Get("json") == "-", hasNoData(field.Type), isProtobufState(p.t, field):
+		case isVisible(field):
+			f.walk(position{t: field.Type, access: p.access})
 		default:
-			return p.t.String() + "." + f.Name
+			f.lost = cmp.Or(f.lost, p.t.String()+"."+field.Name)
 		}
 	}
-	return ""
+}
+
+// isVisible reports whether package json sees a field, or the fields that it promotes.
+func isVisible(f reflect.StructField) bool {
+	return f.IsExported() || f.Anonymous && withoutPointer(f.Type).Kind() == reflect.Struct
 }
 
 func (p position) marshalsItself() bool {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/big"
 	"net/netip"
+	"net/url"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -102,6 +103,22 @@ func TestTypesThatEncodeWellAreNotReported(t *testing.T) {
 	} {
 		if got := warnings(t, v); len(got) != 0 {
 			t.Errorf("%T: warnings about %q", v, got)
+		}
+	}
+}
+
+func TestOnlyATypeOfWhichNothingIsKeptIsRefused(t *testing.T) {
+	type opaque struct{ n int }
+	_ = opaque{n: 1}
+	for i, check := range []func() error{Check[opaque], Check[*opaque], Check[[]opaque], Check[struct{ O *opaque }], Check[struct{ opaque }]} {
+		if err := check(); err == nil || !strings.Contains(err.Error(), "opaque.n") {
+			t.Errorf("refused type %d: %v", i, err)
+		}
+	}
+	for i, check := range []func() error{Check[struct{}], Check[*struct{}], Check[any], Check[error], Check[receipt], Check[*url.URL],
+		Check[time.Time], Check[big.Int], Check[ownMarshaler], Check[*message], Check[list], Check[map[string]opaque], Check[*sync.Mutex]} {
+		if err := check(); err != nil {
+			t.Errorf("accepted type %d: %v", i, err)
 		}
 	}
 }

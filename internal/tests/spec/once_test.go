@@ -3,6 +3,7 @@ package spec
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"math"
 	"strings"
@@ -113,8 +114,71 @@ func TestOnceAfterALostResponse(t *testing.T) {
 			defer locks.Close()
 			_, err := pawl.Once(t.Context(), locks, "x", time.Hour, func(context.Context) (int, error) { return 1, nil })
 			wantIs(t, err, wantErr)
+			v, err := pawl.Once(t.Context(), locks, "x", time.Hour, func(context.Context) (int, error) { return 2, nil })
+			wantSafe(t, "the next call", fmt.Sprint(v, errText(err)), "1")
 		})
 	}
+}
+
+func TestSuccessAfterALossIsRecorded(t *testing.T) {
+	for name, lose := range map[string]func(*memlock.Driver){
+		"noticed":   func(d *memlock.Driver) { d.Expire("k") },
+		"unnoticed": (*memlock.Driver).Wipe,
+		"MaxHold":   func(*memlock.Driver) { time.Sleep(2 * time.Minute) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T, backend *memlock.Driver, locks *pawl.Client) {
+				ctx, leave := context.WithCancel(t.Context())
+				v, err := pawl.Once(ctx, locks.With(pawl.Options{MaxHold: time.Minute}), "k", time.Hour,
+					func(context.Context) (string, error) {
+						lose(backend)
+						leave()
+						return "first", nil
+					})
+				want(t, "the first result", v, "first")
+				wantIs(t, err, pawl.ErrLost)
+
+				v, err = pawl.Once(t.Context(), locks, "k", time.Hour, func(context.Context) (string, error) { return "second", nil })
+				wantSafe(t, "the next call", v+errText(err), "first")
+			})
+		})
+	}
+}
+
+func TestResultOfWhichJSONKeepsNothingIsRefused(t *testing.T) {
+	type receipt struct {
+		id    string
+		cents int
+	}
+	charge := func(context.Context) (receipt, error) {
+		t.Error("VIOLATION: the function ran, and later callers will get an empty result")
+		return receipt{"r", 1}, nil
+	}
+	bubble(t, func(t *testing.T, _ *memlock.Driver, locks *pawl.Client) {
+		_, err := pawl.Once(t.Context(), locks, "k", time.Hour, charge)
+		wantIs(t, err, pawl.ErrInvalid)
+		if text := errText(err); !strings.Contains(text, "receipt.id") || !strings.Contains(text, "export") {
+			t.Errorf("the error names no field or no remedy: %s", text)
+		}
+
+		// The key is free. A run that is recorded with such a type still counts.
+		_, err = pawl.Once(t.Context(), locks, "k", time.Hour, func(context.Context) (struct{}, error) { return struct{}{}, nil })
+		wantIs(t, err, nil)
+		_, err = pawl.Once(t.Context(), locks, "k", time.Hour, charge)
+		wantIs(t, err, nil)
+	})
+}
+
+func TestLargeIDInAnInterfaceIsReplayedExactly(t *testing.T) {
+	first := map[string]any{"id": int64(1<<62 + 1), "price": 9.5, "name": "caf\xe9"}
+	bubble(t, func(t *testing.T, _ *memlock.Driver, locks *pawl.Client) {
+		for range 2 {
+			v, err := pawl.Once(t.Context(), locks, "k", time.Hour, func(context.Context) (map[string]any, error) { return first, nil })
+			if err != nil || v["id"] != first["id"] || v["price"] != first["price"] {
+				t.Errorf("VIOLATION: got %v, %v, want %v", v, err, first)
+			}
+		}
+	})
 }
 
 func TestOnceWithoutItsResult(t *testing.T) {
