@@ -24,7 +24,7 @@ func Server(ctx context.Context, target URL, d driver.Driver) string {
 	case "s3":
 		return s3Server(ctx, u)
 	case "postgres":
-		if named, ok := d.(driver.Named); ok && postgresDefaults(u) != "" {
+		if named, ok := d.(driver.Named); ok && postgresDefaults(u, os.Getenv) != "" {
 			return named.Store()
 		}
 	}

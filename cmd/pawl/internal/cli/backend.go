@@ -21,7 +21,6 @@ type target struct {
 	source string // the flag, variable or argument that it came from
 	prefix string
 
-	warned bool // it is the default, and a warning has said that other machines are not excluded
 	shared bool // one of several: a password from outside the URL could reach the wrong server
 
 	// cluster is set when a Kubernetes backend is opened. The copies of a target share it. It is nil for other backends.
@@ -61,46 +60,34 @@ func (t target) flags() string {
 	return s
 }
 
-// target returns the backend of --backend, else of PAWL_BACKEND, else the default one.
+// target returns the chosen backend, unless that is the default one and another was evidently meant.
 func (g *globals) target() (target, error) {
+	t, err := g.chosenTarget()
+	if err != nil {
+		return target{}, err
+	}
+	return t, g.checkDefault(t)
+}
+
+// chosenTarget returns the backend of --backend, else of PAWL_BACKEND, else the default one.
+func (g *globals) chosenTarget() (target, error) {
 	env := os.Getenv(backend.URLVariable)
 	switch {
 	case g.backend != "":
 		return g.newTarget(g.backend, "--backend")
 	case g.backendSet && env == "":
-		return target{}, usage("--backend is empty (is a variable unset?): give a URL, " +
-			"or omit the flag to lock on this machine only")
+		return target{}, usage("--backend is empty (is a variable unset?): give a URL")
 	case env != "":
 		if g.backendSet {
 			g.log.warn("--backend is empty (is a variable unset?): using PAWL_BACKEND")
 		}
 		return g.newTarget(env, backend.URLVariable)
 	}
-	warning := g.defaultBackendWarning()
-	if warning != "" {
-		g.log.alert(warning)
-	}
 	u, err := backend.Local()
 	if err != nil {
 		return target{}, backendFailure(defaultSource, err)
 	}
-	return target{url: u.Text, kind: u.Kind, source: defaultSource, prefix: g.prefix, warned: warning != ""}, nil
-}
-
-// defaultBackendWarning returns a warning if the environment suggests that the default backend is a mistake, or "".
-func (g *globals) defaultBackendWarning() string {
-	switch _, isSet := os.LookupEnv(backend.URLVariable); {
-	case isSet:
-		return "PAWL_BACKEND is set but empty: locking on this machine only, so other machines are not " +
-			"excluded. Set it to a URL, or unset it"
-	case backend.PasswordSource(g.passwordFile) != "":
-		return backend.PasswordSource(g.passwordFile) + " is set but neither --backend nor PAWL_BACKEND is: " +
-			"locking on this machine only, so other machines are not excluded"
-	case disposableMachine() != "":
-		return "neither --backend nor PAWL_BACKEND is set " + disposableMachine() + ": locking in local files, " +
-			"so other containers and machines are not excluded. If that is intended, pass --backend file:///DIRECTORY"
-	}
-	return ""
+	return target{url: u.Text, kind: u.Kind, source: defaultSource, prefix: g.prefix}, nil
 }
 
 func (g *globals) newTarget(raw, source string) (target, error) {
@@ -111,6 +98,9 @@ func (g *globals) newTarget(raw, source string) (target, error) {
 	if trimmed := strings.TrimRightFunc(u.Text, unicode.IsSpace); trimmed != u.Text {
 		g.log.warn("%s ends with whitespace (%q), which is part of the path: these are not the locks of the path "+
 			"without it", source, u.Text[len(trimmed):])
+	}
+	if err := checkMarkedVariables(u, source); err != nil {
+		return target{}, err
 	}
 	t := target{url: u.Text, kind: u.Kind, source: source, prefix: g.prefix}
 	if u.Kind == "kubernetes" {

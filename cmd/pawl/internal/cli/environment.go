@@ -1,25 +1,82 @@
 package cli
 
 import (
+	"fmt"
 	"os"
 	"regexp"
 	"slices"
 	"strings"
+	"unicode"
+
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/backend"
+	"github.com/pawl-lock/pawl/internal/command/watch"
 )
+
+// This file refuses a backend if the environment shows that another one was meant. Processes that lock in different
+// backends all run, and all exit with 0.
+
+// checkDefault refuses t if it is the default backend, and there is a sign of another one.
+func (g *globals) checkDefault(t target) error {
+	if t.source != defaultSource {
+		return nil
+	}
+	if sign := g.signOfAnotherBackend(t); sign != "" {
+		return t.refusedAsDefault(sign)
+	}
+	return nil
+}
+
+// refusedAsDefault returns the error for a use of t, the default backend, that is probably a mistake.
+func (t target) refusedAsDefault(sign string) error {
+	return &failure{code: exitUsage,
+		text: "no backend is named, and " + sign + ". The default backend would not exclude other machines",
+		hint: "To share the locks, put a URL into --backend or PAWL_BACKEND. " +
+			"To lock on this machine only, pass --backend " + watch.Quote(backend.Public(t.url))}
+}
+
+// signOfAnotherBackend says why t, the default backend, is probably a mistake, or returns "".
+func (g *globals) signOfAnotherBackend(t target) string {
+	_, isEmpty := os.LookupEnv(backend.URLVariable)
+	misspelled := misspelledBackendVariable()
+	password := backend.PasswordSource(g.passwordFile)
+	outer := os.Getenv("PAWL_BACKEND_KIND")
+	switch {
+	case isEmpty:
+		return "PAWL_BACKEND is empty (is a secret missing?)"
+	case misspelled != "":
+		return fmt.Sprintf("%+.60q is set, which pawl does not read", misspelled)
+	case password != "":
+		return password + " is set"
+	case outer != "" && outer != t.kind && outer != "mem":
+		return fmt.Sprintf("this is inside a pawl run on %.20s, whose --backend is not inherited", outer)
+	case os.Getenv("KUBERNETES_SERVICE_HOST") != "":
+		return "this is in a pod"
+	case slices.ContainsFunc(CIVariables(), isTrue):
+		return "this is in a CI job"
+	}
+	return ""
+}
 
 // CIVariables returns the environment variables that show a CI system. Most systems set the first.
 func CIVariables() []string {
 	return []string{"CI", "GITHUB_ACTIONS", "GITLAB_CI", "JENKINS_URL", "TF_BUILD", "TEAMCITY_VERSION", "CODEBUILD_BUILD_ID"}
 }
 
-// disposableMachine says where pawl runs if its local files are unlikely to be shared with any other run, or returns "".
-func disposableMachine() string {
-	if os.Getenv("KUBERNETES_SERVICE_HOST") != "" {
-		return "in this pod"
-	}
-	for _, name := range CIVariables() {
-		if !slices.Contains([]string{"", "0", "false"}, strings.ToLower(os.Getenv(name))) {
-			return "in this CI job"
+func isTrue(variable string) bool {
+	return !slices.Contains([]string{"", "0", "false"}, strings.ToLower(os.Getenv(variable)))
+}
+
+// misspelledBackendVariable returns the name of a variable that is probably meant as PAWL_BACKEND, or "". That is a
+// name with a typo, or one that contains PAWL and has a backend as its value.
+func misspelledBackendVariable() string {
+	for _, variable := range os.Environ() {
+		name, value, _ := strings.Cut(variable, "=")
+		if value == "" || slices.Contains(runVariables, name) || name == backend.PasswordVariable {
+			continue
+		}
+		letters := strings.ToUpper(strings.Join(strings.FieldsFunc(name, func(r rune) bool { return !unicode.IsLetter(r) }), ""))
+		if isTypo(letters, "PAWLBACKEND") || strings.Contains(letters, "PAWL") && backend.Kind(value) != "" {
+			return name
 		}
 	}
 	return ""
@@ -27,16 +84,34 @@ func disposableMachine() string {
 
 const byteOrderMark = "\ufeff"
 
-// markedVariable matches a variable that pawl or a client library would read, but for a byte-order mark.
-var markedVariable = regexp.MustCompile(`^` + byteOrderMark + `(PAWL_\w+|PG[A-Z]+|AWS_\w+|KUBECONFIG|TZ)=`)
+// markedPattern matches a variable that pawl or a client library would read, but for a byte-order mark.
+var markedPattern = regexp.MustCompile(`^` + byteOrderMark + `(PAWL_\w+|PG[A-Z]+|AWS_\w+|KUBECONFIG|TZ)=`)
 
-// warnMarkedVariables warns of the first variable of an env file that was saved with a byte-order mark. It is not used,
-// because processes that ignore it would lock elsewhere.
-func (g *globals) warnMarkedVariables() {
+// markedVariables returns the names of the variables that begin an env file which was saved with a byte-order mark. They
+// are not used, because processes that ignore them would lock elsewhere.
+func markedVariables() (names []string) {
 	for _, variable := range os.Environ() {
-		if m := markedVariable.FindStringSubmatch(variable); m != nil {
-			g.log.alert(m[1] + " is ignored, because a byte-order mark precedes its name: " +
-				"save the file that sets it as UTF-8 without one")
+		if m := markedPattern.FindStringSubmatch(variable); m != nil {
+			names = append(names, m[1])
 		}
 	}
+	return names
+}
+
+func (g *globals) warnMarkedVariables() {
+	for _, name := range markedVariables() {
+		g.log.alert(name + " is ignored, because a byte-order mark precedes its name: " +
+			"save the file that sets it as UTF-8 without one")
+	}
+}
+
+// checkMarkedVariables refuses u if a variable that is ignored for its mark would select its server.
+func checkMarkedVariables(u backend.URL, source string) error {
+	for _, name := range markedVariables() {
+		if os.Getenv(name) == "" && backend.DependsOn(u.Text, name) {
+			return usage("%s: without %s, this may be another server than that of other machines. Remove the byte-order "+
+				"mark or, to keep the default of %[2]s, the variable", source, name)
+		}
+	}
+	return nil
 }

@@ -115,6 +115,14 @@ func (inv *invocation) join(backendID string, signals <-chan os.Signal) (*joined
 	return t, nil
 }
 
+// isCoveredByOuterRun reports whether the innermost pawl run around this one holds a lock of the same name that excludes
+// all whom this run has to exclude. That lock may be in any backend.
+func (inv *invocation) isCoveredByOuterRun() bool {
+	mode := os.Getenv("PAWL_MODE")
+	covers := mode == "exclusive" || mode == "fair" || mode == "write" || mode == "read" && inv.shared
+	return covers && os.Getenv("PAWL_LOCK") == inv.name
+}
+
 // backendHas reports whether the backend that this run reaches lists a hold of the lock.
 func (inv *invocation) backendHas(ctx context.Context, hold string) (bool, error) {
 	d, err := inv.g.open(ctx, inv.target, backend.OpenExisting)
