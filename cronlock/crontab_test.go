@@ -13,6 +13,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/cronlock"
+	"github.com/pawl-lock/pawl/internal/client/plan"
 	"github.com/pawl-lock/pawl/memlock"
 )
 
@@ -69,6 +70,8 @@ func TestCrontabSyntaxThatCannotWork(t *testing.T) {
 	for spec, problem := range map[string]string{
 		"@reboot":                "pawl.Once",
 		"CRON_TZ=UTC @reboot":    "pawl.Once",
+		"CRON_TZ= 0 3 * * *":     "is a variable unset",
+		`TZ="" 0 3 * * *`:        "is a variable unset",
 		"0~30 3 * * *":           "Jitter",
 		"~ * * * *":              "Jitter",
 		"-0 3 * * *":             "remove the leading",
@@ -160,6 +163,9 @@ func TestTicksOfRobfigAreKept(t *testing.T) {
 				}
 				compared++
 				p, err := cronlock.Parse(spec)
+				if refused, ok := errors.AsType[*plan.AmbiguousError](err); ok {
+					p, err = refused.Plan, nil // The command uses it.
+				}
 				if err != nil {
 					t.Error(err)
 				} else if days(p) != days(old) {

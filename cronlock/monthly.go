@@ -127,11 +127,19 @@ func (c calendar) Next(t time.Time) time.Time {
 
 // hasDay applies the two day fields as robfig/cron does: if both are restricted, either may match.
 func (c calendar) hasDay(date time.Time) bool {
-	matches := func(day monthlyDay) bool { return day(date) }
-	inDays := c.spec.Dom&(1<<date.Day()) != 0 || slices.ContainsFunc(c.days, matches)
-	inWeekdays := c.spec.Dow&(1<<date.Weekday()) != 0 || slices.ContainsFunc(c.weekdays, matches)
-	if (c.spec.Dom|c.spec.Dow)&unrestricted != 0 {
+	inDays, inWeekdays := c.matchDay(date)
+	if c.needsBothDayFields() {
 		return inDays && inWeekdays
 	}
 	return inDays || inWeekdays
+}
+
+func (c calendar) needsBothDayFields() bool { return (c.spec.Dom|c.spec.Dow)&unrestricted != 0 }
+
+// matchDay reports which of the two day fields match date.
+func (c calendar) matchDay(date time.Time) (inDays, inWeekdays bool) {
+	matches := func(day monthlyDay) bool { return day(date) }
+	inDays = c.spec.Dom&(1<<date.Day()) != 0 || slices.ContainsFunc(c.days, matches)
+	inWeekdays = c.spec.Dow&(1<<date.Weekday()) != 0 || slices.ContainsFunc(c.weekdays, matches)
+	return inDays, inWeekdays
 }

@@ -57,10 +57,10 @@ func TestMonthlyDaysAgreeWithASearchDayByDay(t *testing.T) {
 		"* * sat#2,7,friL": func(d countedDay) bool { return d.is(sat, 2) || d.Weekday() == sun || d.isLast(fri) },
 
 		// If both fields are restricted, either may match.
-		"L * mon":     func(d countedDay) bool { return d.last || d.Weekday() == mon },
-		"L * sunL":    func(d countedDay) bool { return d.last || d.isLast(sun) },
-		"*/2 * mon#2": func(d countedDay) bool { return d.Day()%2 == 1 || d.is(mon, 2) },
-		"L,* * mon":   func(d countedDay) bool { return d.Weekday() == mon },
+		"L * mon":        func(d countedDay) bool { return d.last || d.Weekday() == mon },
+		"L * sunL":       func(d countedDay) bool { return d.last || d.isLast(sun) },
+		"1-31/2 * mon#2": func(d countedDay) bool { return d.Day()%2 == 1 || d.is(mon, 2) },
+		"*,L * mon":      func(d countedDay) bool { return d.Weekday() == mon },
 	}
 	for day := sun; day <= sat; day++ {
 		name := day.String()[:3]

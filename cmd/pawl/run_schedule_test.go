@@ -218,7 +218,7 @@ func TestCronJobOnThreeMachines(t *testing.T) {
 		for _, p := range append(calls, superseded) {
 			p.awaitErr("waiting for the backend")
 		}
-		time.Sleep(2 * time.Second) // The call belongs to the coming tick, so the one after that is due now.
+		time.Sleep(2 * time.Second) // The call may belong to the coming tick, and the one after that is due now.
 		server.Restart()
 		frequent.exit(65, "was skipped: the next tick became due", superseded)
 		frequent.awaitRuns(0)
@@ -271,7 +271,7 @@ func TestCallThatIsOnTimeOnlyInTheZoneOfCronTZ(t *testing.T) {
 
 // cron would mail the message, so only a terminal gets it.
 func TestTerminalShowsWhyATickIsNotRun(t *testing.T) {
-	s := onFiles(t)
+	s := onURL(t, "file://"+t.TempDir())
 	call := []string{"run", "--schedule", "0 12 29 2 *", "leap", "--", "true"}
 	s.start(call...).wantCode(0)
 	s.on("pawl", call...).await("has succeeded in attempt 1")

@@ -70,20 +70,3 @@ func ClaimOf(ctx context.Context) string {
 	name, _ := ctx.Value(claimKey{}).(string)
 	return name
 }
-
-type callTimeKey struct{}
-
-// WithCallTime returns a context for Schedule.RunTick in a process that has waited for its backend since t. That time
-// counts as part of the call's wait.
-func WithCallTime(ctx context.Context, t time.Time) context.Context {
-	return context.WithValue(ctx, callTimeKey{}, t)
-}
-
-// CallTime returns the time that ctx has from WithCallTime, or else now. It has no monotonic reading, so that the time
-// of a suspend counts as waiting too.
-func CallTime(ctx context.Context, now time.Time) time.Time {
-	if t, ok := ctx.Value(callTimeKey{}).(time.Time); ok {
-		return t.Round(0)
-	}
-	return now.Round(0)
-}

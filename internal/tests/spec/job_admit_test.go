@@ -369,10 +369,39 @@ func TestCallReportsTheRunThatItHasMissedInAnOutage(t *testing.T) {
 
 func TestWaitBeforeRunTickCounts(t *testing.T) {
 	withFleet(t, func(t *testing.T, f *fleet) {
-		ctx := plan.WithCallTime(t.Context(), time.Now())
+		ctx := plan.WithCall(t.Context(), plan.Call{Time: time.Now()})
 		f.until("61m")
 		wantTickError(t, f.observer.Schedule("job", time.Hour).RunTick(ctx, f.epoch, 0, nothing), "skipped")
 	})
+}
+
+func TestOnlyASecondLineOfOneCrontabIsReported(t *testing.T) {
+	first := plan.Origin{Host: "a", Command: "backup"}
+	for name, c := range map[string]struct {
+		second   plan.Origin
+		after    time.Duration
+		reported bool
+	}{
+		"another line":    {plan.Origin{Host: "a", Command: "report"}, 30 * time.Second, true},
+		"the same line":   {first, 0, false},
+		"another machine": {plan.Origin{Host: "b", Command: "report"}, 0, false},
+		"a later call":    {plan.Origin{Host: "a", Command: "report"}, 31 * time.Second, false},
+		"a Go program":    {plan.Origin{}, 0, false},
+	} {
+		withFleet(t, func(t *testing.T, f *fleet) {
+			call := func(o plan.Origin) error {
+				ctx := plan.WithCall(t.Context(), plan.Call{Time: time.Now(), Origin: o})
+				return f.observer.Schedule("job", time.Hour).RunTick(ctx, f.epoch, 0, nothing)
+			}
+			wantIs(t, call(first), nil)
+			time.Sleep(c.after)
+			err := call(c.second)
+			wantTickError(t, err, "succeeded")
+			if errors.Is(err, plan.ErrOtherCommand) != c.reported {
+				t.Errorf("%s: got %v", name, err)
+			}
+		})
+	}
 }
 
 func TestTickThatWasSupersededBeforeItsCallMayWait(t *testing.T) {

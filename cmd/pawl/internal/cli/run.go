@@ -143,8 +143,9 @@ func (o *runOptions) addFlags(f *pflag.FlagSet) {
 const runNotes = `
 With --schedule:
   cron, a systemd timer or a CronJob must start pawl at the times of EXPRESSION, which
-  is in this machine's time zone unless it begins with CRON_TZ=ZONE. A call up to 10 s
-  early belongs to the coming tick, and any other to the latest. If that tick
+  is in this machine's time zone unless it begins with CRON_TZ=ZONE. A call belongs
+  to the coming tick if it is early by at most 10 s and a third of the time between the
+  ticks, and otherwise to the latest. If that tick
     has succeeded or is paused      pawl exits with 0, and says why on a terminal or with -v
     is running elsewhere            pawl exits with 0, although that run may still fail;
                                     -w awaits the outcome, and takes over if its node dies
@@ -152,8 +153,8 @@ With --schedule:
     is blocked by an earlier run    pawl exits with 1 (-E)
     has failed or was skipped, or
     its outcome is unknown          pawl exits with 65
-  Give each job its own NAME: of two lines with one NAME that are due together, only one
-  runs. To keep jobs from overlapping, nest a pawl run with a common NAME in each.
+  Give each job its own NAME: of two lines with one NAME that are due together, one exits
+  with 64. To keep jobs from overlapping, nest a pawl run with a common NAME in each.
   A tick is skipped if the next one becomes due while pawl waits for the backend or for
   an earlier run, unless pawl takes over from a node that has died. If an earlier run was
   the reason and you pass -E, pawl exits with that code instead of 65.
@@ -161,8 +162,8 @@ With --schedule:
   needs another call before the next tick. With --min-hold, a blocked tick is skipped
   despite -w, because a line without --schedule may have run it.
   If the timer adds a random delay, pass its limit as --start-within on every machine.
-  The call that creates a job's history in the default backend warns, unless --quiet is set.
-  pawl does not follow the variable CRON_TZ, and warns of a call that is on time only there.
+  A new job needs --backend or PAWL_BACKEND, if only a directory.
+  pawl does not follow the variable CRON_TZ: repeat its zone in EXPRESSION.
   A command that exits with 0 has succeeded, even if SIGTERM has ended its work early.
   Unlike cron, pawl takes "*/2 * mon" as odd days and all Mondays, so restrict either the
   day of the month or the weekday.

@@ -43,8 +43,10 @@ func (inv *invocation) announceTick() error {
 	if !ok {
 		return errors.ErrUnsupported
 	}
-	warnIfNew := inv.newJobWarning(t, d)
-	defer warnIfNew()
+	if err := inv.checkNewJob(t, d); err != nil {
+		return err
+	}
+
 	name := plan.HistoryPrefix + inv.name
 	stored, err := results.Result(ctx, name)
 	if err != nil && !errors.Is(err, pawl.ErrNotHeld) {

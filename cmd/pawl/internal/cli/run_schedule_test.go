@@ -2,6 +2,8 @@ package cli
 
 import (
 	"context"
+	"errors"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -40,8 +42,8 @@ func TestOnlyACallThatFollowsCronTZGetsAWarning(t *testing.T) {
 		}
 		now, _ := time.Parse(time.DateTime, "2030-01-31 "+c.at)
 		o := &runOptions{schedule: c.schedule, plan: p}
-		if got := o.cronZoneWarning(now); (got != "") != c.warned {
-			t.Errorf("%+v: got %q", c, got)
+		if got := o.cronZone(now); (got != nil) != c.warned {
+			t.Errorf("%+v: got %v", c, got)
 		}
 	}
 }
@@ -54,8 +56,8 @@ func TestDelayedCallIsOnTime(t *testing.T) {
 	}
 	o := &runOptions{schedule: "0 3 * * *", plan: p, startWithin: 4 * time.Hour}
 	for hour, warned := range map[int]bool{6: false, 9: true, 11: false} {
-		if got := o.cronZoneWarning(time.Date(2030, 1, 31, hour, 0, 30, 0, time.UTC)); (got != "") != warned {
-			t.Errorf("at %d:00: got %q", hour, got)
+		if got := o.cronZone(time.Date(2030, 1, 31, hour, 0, 30, 0, time.UTC)); (got != nil) != warned {
+			t.Errorf("at %d:00: got %v", hour, got)
 		}
 	}
 }
@@ -86,5 +88,49 @@ func TestEachStartByCronInAnotherZoneRunsOnce(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+// The machine is in UTC, where the ticks of the second expression are 18:00 and 19:00. cron calls at 09:00 and 10:00.
+func TestNoStartByCronInAnotherZoneIsSilentlyDropped(t *testing.T) {
+	t.Setenv("CRON_TZ", "Asia/Tokyo")
+	for expression, wantRuns := range map[string]int{"0 3 * * *": 10, "0 18,19 * * *": 5} {
+		synctest.Test(t, func(t *testing.T) {
+			cron, _ := parseSchedule("CRON_TZ=Asia/Tokyo " + expression)
+			line, _ := parseSchedule(expression)
+			locks := pawl.New(memlock.New())
+			defer locks.Close()
+			runs := 0
+			call := func() error {
+				inv := &invocation{runOptions: &runOptions{request: request{g: &globals{}}, schedule: expression, plan: line},
+					called: time.Now().UTC()}
+				err := locks.ScheduleOn("job", line).RunTick(t.Context(), plan.OfCall(line, inv.called), 0,
+					func(context.Context) error {
+						runs++
+						return nil
+					})
+				if notRun, ok := errors.AsType[*pawl.TickError](err); ok {
+					return inv.tickNotRun(notRun, 0)
+				}
+				return err
+			}
+
+			for range 10 {
+				time.Sleep(time.Until(cron.Next(time.Now())))
+				before := runs
+				first := call()
+				time.Sleep(20 * time.Second)
+				for _, err := range []error{first, call()} { // The second call is another machine's.
+					f, _ := errors.AsType[*failure](err)
+					reported := f != nil && f.code == exitTickFailed && strings.HasSuffix(f.hint, "'CRON_TZ=Asia/Tokyo "+expression+"'")
+					if ran := runs > before; ran && err != nil || !ran && !reported {
+						t.Errorf("%q at %v: %d runs, and the error %v", expression, time.Now(), runs-before, err)
+					}
+				}
+			}
+			if runs != wantRuns {
+				t.Errorf("%q ran %d times, want %d", expression, runs, wantRuns)
+			}
+		})
 	}
 }
