@@ -3,15 +3,16 @@ package cli
 import (
 	"context"
 	"fmt"
+	"net/url"
 	"os"
 	"strings"
 	"sync/atomic"
-	"unicode"
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/backend"
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/command/watch"
+	"github.com/pawl-lock/pawl/internal/drivers/textfile"
 )
 
 // target is a backend that the user chose.
@@ -95,9 +96,9 @@ func (g *globals) newTarget(raw, source string) (target, error) {
 	if err != nil {
 		return target{}, backendFailure(source, err)
 	}
-	if trimmed := strings.TrimRightFunc(u.Text, unicode.IsSpace); trimmed != u.Text {
-		g.log.warn("%s ends with whitespace (%q), which is part of the path: these are not the locks of the path "+
-			"without it", source, u.Text[len(trimmed):])
+	if end := u.Text[len(strings.TrimRightFunc(u.Text, textfile.IsBlank)):]; end != "" {
+		return target{}, usage("%s ends with whitespace (%+.20q), so it has other locks than the path without it: "+
+			"remove that. To keep this path, write %s in its place", source, end, url.PathEscape(end))
 	}
 	if err := checkMarkedVariables(u, source); err != nil {
 		return target{}, err

@@ -23,6 +23,16 @@ func (g *globals) checkName(name string) error {
 	return g.checkKey("NAME", name)
 }
 
+// checkNameToAcquire is checkName for a command that would work beside the holder of the name that was meant. afterDash
+// says that -- precedes the name.
+func (g *globals) checkNameToAcquire(name string, afterDash bool) error {
+	if strings.HasSuffix(name, "\r") && !afterDash {
+		return usage("NAME %.100q ends with a carriage return, so it is another lock than the name without one: save the "+
+			"file that has it with LF line endings. To keep this name, put -- before it", name)
+	}
+	return g.checkName(name)
+}
+
 // checkKey refuses a name or a prefix that is too long or is meant as the backend, and warns of stray characters.
 func (g *globals) checkKey(what, key string) error {
 	switch {

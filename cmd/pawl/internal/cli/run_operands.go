@@ -5,13 +5,14 @@ import (
 	"encoding/hex"
 	"os"
 	"path/filepath"
+	"regexp"
 	"runtime"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/run/process"
 	"github.com/pawl-lock/pawl/internal/client/plan"
+	"github.com/pawl-lock/pawl/internal/command/watch"
 )
 
 // invocation checks the flags and the operands. dashFirst says that -- precedes all operands.
@@ -35,9 +36,8 @@ func (o *runOptions) invocation(args []string, dashFirst bool) (*invocation, err
 		if err := inv.checkName(dashFirst); err != nil {
 			return nil, err
 		}
-		if inv.nameIsCommand(args, dashFirst) {
-			o.g.log.warn("NAME seems to be missing (is a variable unset?), so the lock is named %q. "+
-				"If that is intended, put -- after it", inv.name)
+		if err := inv.checkNameIsNoCommand(args, dashFirst); err != nil {
+			return nil, err
 		}
 	}
 	if o.plan != nil { // The wait for the backend must not move the call to another tick.
@@ -65,7 +65,7 @@ func missing(text string) error {
 
 // checkName also catches the value of a flag that has become the name.
 func (inv *invocation) checkName(dashFirst bool) error {
-	if err := inv.g.checkName(inv.name); err != nil || dashFirst || !isNumber(inv.name) {
+	if err := inv.g.checkNameToAcquire(inv.name, dashFirst); err != nil || dashFirst || !isNumber(inv.name) {
 		return err
 	}
 	if inv.nonblock {
@@ -73,26 +73,39 @@ func (inv *invocation) checkName(dashFirst bool) error {
 			"%s; for a lock that really has this name write pawl run -n -- %[1]s COMMAND", inv.name)
 	}
 	if inv.printLock == 2 {
-		inv.g.log.warn("the lock's NAME is %s: if that is the descriptor of --print-lock, write --print-lock=%[1]s",
-			inv.name)
+		return usage("run: the lock's NAME would be %s. If that is the descriptor, write --print-lock=%[1]s; "+
+			"for a lock that really has this name write pawl run --print-lock -- %[1]s COMMAND", inv.name)
 	}
 	return nil
 }
 
-// interpreters are programs that usually precede a script, which could also run without them.
-var interpreters = []string{"sh", "bash", "zsh", "env", "sudo", "python", "python3", "node", "ruby", "perl", "php"}
+// wrapperPattern matches interpreters, and other programs whose first argument could also run without them.
+var wrapperPattern = regexp.MustCompile(`^((ba|da|k|z)?sh|node|(perl|php|python|ruby)[0-9.]*|` +
+	`doas|env|ionice|nice|nohup|setsid|stdbuf|sudo|time|timeout|xargs)$`)
 
-// nameIsCommand reports whether NAME is probably the first word of the command, as in pawl run $UNSET -- make install.
-// rest are the operands after NAME.
-func (inv *invocation) nameIsCommand(rest []string, dashFirst bool) bool {
+// checkNameIsNoCommand catches a NAME that is the first word of the command, as in pawl run $UNSET -- sh ./deploy.sh.
+// After a wrapper, the rest would run under the wrong lock. After another program it would probably fail, and the name
+// may be meant, as in pawl run -- install ./install.sh. rest are the operands after NAME.
+func (inv *invocation) checkNameIsNoCommand(rest []string, dashFirst bool) error {
 	if inv.command != "" || len(rest) > 0 && (rest[0] == "--" || rest[0] == inv.name) {
-		return false
+		return nil
 	}
-	if !dashFirst && len(rest) > 0 {
-		return slices.Contains(interpreters, inv.name)
+	isProgram := func() bool {
+		_, err := process.LookPath(inv.name)
+		return err == nil
 	}
-	_, err := process.LookPath(inv.name)
-	return err == nil
+	isWrapper := wrapperPattern.MatchString(inv.name) || wrapperPattern.MatchString(filepath.Base(inv.name)) && isProgram()
+
+	const cause = "NAME seems to be missing (is a variable unset?), so the lock's name is %q. If that is intended, "
+	switch {
+	case isWrapper && len(rest) > 0 && rest[0] == "-c":
+		return usage("run: "+cause+"put -c first: pawl run -c STRING %s", inv.name, watch.Quote(inv.name))
+	case isWrapper:
+		return usage("run: "+cause+"put -- after it: pawl run %s -- COMMAND", inv.name, watch.Quote(inv.name))
+	case (dashFirst || len(rest) == 0) && isProgram():
+		inv.g.log.warn(cause+"put -- after it", inv.name)
+	}
+	return nil
 }
 
 // commandLine returns the command's arguments, given the operands after NAME.
