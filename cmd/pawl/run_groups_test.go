@@ -179,6 +179,75 @@ func TestOtherGroupKeepsTheLock(t *testing.T) {
 	}
 }
 
+func TestOtherGroupKeepsTheLockAfterTheScriptHasEnded(t *testing.T) {
+	t.Parallel()
+	for name, end := range map[string]func(*sandbox, *proc){
+		"work ends": func(s *sandbox, p *proc) {
+			s.remove("working")
+			p.wantCode(3)
+		},
+		"SIGTERM is forwarded once": func(s *sandbox, p *proc) {
+			p.Process.Signal(syscall.SIGTERM)
+			s.awaitSignals("USR1 TERM")
+			s.expect(1, "held by", "run", "-w", "2", "x", "--", "true")
+			s.awaitSignals("USR1 TERM")
+			s.remove("working")
+		},
+		"the work is stopped": func(s *sandbox, p *proc) {
+			syscall.Kill(-int(s.number("work.pid")), syscall.SIGSTOP)
+			p.Process.Signal(syscall.SIGHUP)
+		},
+		"pawl is killed": func(_ *sandbox, p *proc) { p.Process.Kill() },
+		"lock is lost": func(s *sandbox, p *proc) {
+			s.expect(0, "", "unlock", "--token", fmt.Sprint(s.number("token")), "x")
+			p.wantCode(75)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := onFiles(t)
+			p := s.startWork("echo $PAWL_TOKEN >token; "+inGroup+recordingWork+" & "+awaitWork+"; exit 3", "--ttl", "6s")
+			p.awaitErr("the lock is kept until then")
+			s.expect(1, "held by", "run", "-n", "x", "--", "true")
+			p.Process.Signal(syscall.SIGUSR1)
+			s.awaitSignals("USR1") // and none before it
+
+			end(s, p)
+			s.wantWorkEnded()
+		})
+	}
+}
+
+// The script does not wait until timeout has created its group.
+func TestJobThatIsStartedLastKeepsTheLock(t *testing.T) {
+	t.Parallel()
+	s := onFiles(t)
+	for range 50 {
+		s.expect(0, "", "run", "x", "--", "sh", "-c", "timeout 600 sh -c 'sleep 0.05; : >done' >/dev/null 2>&1 &")
+		if !s.exists("done") {
+			t.Fatal("VIOLATION: the lock was released before the work had ended")
+		}
+		s.remove("done")
+	}
+}
+
+// The terminal signals only the command's own group.
+func TestOtherGroupKeepsTheLockAfterCtrlC(t *testing.T) {
+	t.Parallel()
+	s := onFiles(t)
+	s.script("work", workScript)
+	c := s.on("pawl", "run", "x", "--", "sh", "-c", "timeout 600 sh work & wait")
+	s.awaitFile("working")
+
+	c.keys(ctrlC)
+	c.await("the lock is kept until then")
+	s.expect(1, "held by", "run", "-n", "x", "--", "true")
+	c.keys(ctrlC)
+
+	c.state()
+	s.wantWorkEnded()
+}
+
 // While a parent handles SIGTERM, it may be stopping its children in order, or running a cleanup under timeout.
 func TestOtherGroupIsSignaledAfterItsParent(t *testing.T) {
 	t.Parallel()
@@ -211,6 +280,7 @@ func TestWhichEndStopsOtherGroups(t *testing.T) {
 		signal        syscall.Signal
 		endsItself    bool // after the signal
 		stops         bool
+		leaves        bool // If neither is set, the work keeps the lock.
 	}{
 		"exit 0 at SIGTERM":   {script: "trap 'exit 0' TERM; " + idle, signal: syscall.SIGTERM, stops: true},
 		"exit 128+n":          {script: "trap 'exit 129' HUP; " + idle, signal: syscall.SIGHUP, stops: true},
@@ -223,8 +293,8 @@ func TestWhichEndStopsOtherGroups(t *testing.T) {
 		"exit 1 at SIGHUP":    {script: "trap 'exit 1' HUP; " + idle, signal: syscall.SIGHUP},
 		"a survived signal":   {script: "trap 'rm idle' HUP; " + idle + "; :", signal: syscall.SIGHUP},
 		"on-loss warn":        {script: idle, flags: "--max-hold 5s --on-loss warn", after: "continues without it", endsItself: true},
-		"foreground, SIGTERM": {script: idle, flags: "--foreground", signal: syscall.SIGTERM},
-		"foreground, SIGKILL": {script: idle, flags: "--foreground --ttl 3s", signal: syscall.SIGKILL},
+		"foreground, SIGTERM": {script: idle, flags: "--foreground", signal: syscall.SIGTERM, leaves: true},
+		"foreground, SIGKILL": {script: idle, flags: "--foreground --ttl 3s", signal: syscall.SIGKILL, leaves: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -237,12 +307,19 @@ func TestWhichEndStopsOtherGroups(t *testing.T) {
 			if c.endsItself {
 				s.remove("idle")
 			}
+			if !c.stops && !c.leaves {
+				p.awaitErr("the lock is kept until then")
+				if syscall.Kill(int(s.number("work.pid")), 0) != nil {
+					t.Error("the work has been stopped")
+				}
+				s.remove("working")
+			}
 			p.code()
 
-			if c.stops {
-				s.wantWorkEnded()
-			} else {
+			if c.leaves {
 				s.wantWorkLeftAlone()
+			} else {
+				s.wantWorkEnded()
 			}
 		})
 	}
@@ -255,7 +332,7 @@ func TestStopLeavesBystandersAlone(t *testing.T) {
 		"setsid":                 run + `sh -c 'setsid -f sh work; sh command'`,
 		"child from before exec": `timeout 600 sh work & ` + run + `sh command`,
 		"without an environment": `env -i timeout 600 sh work & ` + run + `sh command`,
-		"left by a past run":     `pawl run x -c 'timeout 600 sh work & ` + awaitWork + `'; ` + run + `sh command`,
+		"left by a past run":     `pawl run --foreground x -c 'timeout 600 sh work & ` + awaitWork + `'; ` + run + `sh command`,
 		"another token":          run + `sh -c 'PAWL_TOKEN=${PAWL_TOKEN}0 timeout 600 sh work & sh command'`,
 		"another owner":          run + `sh -c 'PAWL_OWNER=${PAWL_OWNER}0 timeout 600 sh work & sh command'`,
 		"pawl's own group":       run + `sh -c "perl -e 'setpgrp 0, $$ or die; exec @ARGV' sh work & sh command"`,

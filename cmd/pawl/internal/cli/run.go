@@ -57,8 +57,8 @@ pawl renews the lease while the command runs. If it cannot, the command's proces
 group gets SIGTERM and then SIGKILL, before the lease expires. It gets them after a
 force-release too, but can then run beside the next holder until pawl notices, plus
 --kill-after. The lock is released when the whole group has ended. On Linux, pawl
-also stops and awaits the other groups of a command that it stops, such as that of
-timeout(1). It leaves a new session (setsid, su -c) alone.
+also stops and awaits the command's other groups, such as those under timeout(1) and
+su(1). It leaves a daemon that is started with setsid alone.
 
 A pawl run inside COMMAND with the same backend and NAME joins the lock.`,
 		Example: `  pawl run backup -- pg_dump -f /var/backups/db.sql db
@@ -193,7 +193,7 @@ func (o *runOptions) check() error {
 		return usage("run: -F (--no-fork) is not supported: pawl must stay alive to renew the lease")
 	case o.close:
 		return usage("run: -o (--close) is not supported: no descriptor holds the lock. It is held while the " +
-			"command's process group lives; start a background process with setsid to leave the group")
+			"command's processes live; start a daemon with setsid")
 	case o.unlock:
 		return usage("run: -u (--unlock) is not supported: the lock is released when the command ends. " +
 			"'pawl unlock NAME' force-releases the lock of a dead holder")

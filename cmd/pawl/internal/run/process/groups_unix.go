@@ -26,7 +26,7 @@ import (
 type stopState uint8
 
 const (
-	notStopping stopState = iota // they are left alone, and nothing looks for them
+	notStopping stopState = iota // once the own group has ended, they are awaited
 	stopping                     // once the own group has ended, they get SIGTERM and are awaited
 	killing                      // they get SIGKILL at once, and are awaited
 )
@@ -36,9 +36,10 @@ type groups struct {
 	state      stopState
 	mark       watchdog.Mark
 	sent       map[syscall.Signal]bool // to the own group: since the start, or else since the first process has ended
+	disturbed  bool                    // a terminating signal was sent, or the first process has died of a signal
 	ownEnded   bool                    // its ID may be another group's by now
 	others     []int
-	terminated []int // the other groups that got the last SIGTERM of remains
+	terminated []int // the other groups that got the last SIGTERM
 }
 
 func newGroups(c Command) groups {
@@ -55,6 +56,7 @@ func (g *groups) advance(to stopState) { g.state = max(g.state, to) }
 
 // onSignal records a signal for the command.
 func (g *groups) onSignal(n syscall.Signal) {
+	g.disturbed = g.disturbed || isEnding(n)
 	switch n {
 	case syscall.SIGKILL:
 		g.advance(killing)
@@ -65,6 +67,8 @@ func (g *groups) onSignal(n syscall.Signal) {
 		g.sent[n] = true
 	}
 }
+
+func isEnding(n syscall.Signal) bool { return slices.Contains(Ending(), os.Signal(n)) }
 
 // onExit records how the first process has ended, or one that has outlived it.
 func (g *groups) onExit(r Result) {
@@ -77,6 +81,7 @@ func (g *groups) onExit(r Result) {
 func (p *Process) Stopping() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.followSessionsLocked()
 	p.groups.advance(stopping)
 }
 
@@ -106,6 +111,7 @@ func (p *Process) send(n syscall.Signal) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	g := &p.groups
+	p.followSessionsLocked() // The signal may end su.
 	g.onSignal(n)
 
 	var err error
@@ -116,7 +122,7 @@ func (p *Process) send(n syscall.Signal) error {
 	// Only the first process makes this one stop at Ctrl-Z, so no shell would continue the other groups.
 	if n == syscall.SIGKILL || (g.ownEnded && n != syscall.SIGTSTP) {
 		p.findOthersLocked(g.others)
-		err = cmp.Or(err, killGroups(g.others, n))
+		err = cmp.Or(err, p.signalOthersLocked(n))
 	}
 	return err
 }
@@ -146,7 +152,8 @@ func (p *Process) remains() bool {
 	if p.killAt != 0 && Now() >= p.killAt { // The watchdog may have been faster than the caller of Signal.
 		g.advance(killing)
 	}
-	if g.state == notStopping {
+	// What is left of a command includes a child of ours, since we adopt orphans.
+	if g.state == notStopping && len(g.others) == 0 && !g.mark.HasChildOf(os.Getpid()) {
 		return false
 	}
 
@@ -166,17 +173,46 @@ func (p *Process) remains() bool {
 func (p *Process) stopOthersLocked() {
 	g := &p.groups
 	living := slices.DeleteFunc(slices.Clone(g.others), p.hasEndedLocked)
+	p.followSessionsLocked()
 	p.findOthersLocked(living)
 
 	wasTerminated := func(group int) bool { return slices.Contains(g.terminated, group) }
 	switch {
 	case g.state == killing:
-		killGroups(g.others, syscall.SIGKILL)
-	case !slices.ContainsFunc(g.others, wasTerminated):
+		p.signalOthersLocked(syscall.SIGKILL)
+	case g.state == stopping && !slices.ContainsFunc(g.others, wasTerminated):
+		p.signalOthersLocked(syscall.SIGTERM)
+	}
+}
+
+func (p *Process) signalOthersLocked(n syscall.Signal) error {
+	g := &p.groups
+	if n == syscall.SIGTERM {
 		g.terminated = g.others
-		killGroups(g.others, syscall.SIGTERM)
+	}
+	err := killGroups(g.others, n)
+	if isEnding(n) {
 		killGroups(g.others, syscall.SIGCONT) // A stopped process would never end.
 	}
+	return err
+}
+
+// followSessionsLocked updates the sessions of su and runuser. What is left in one after su has ended by itself is a
+// daemon. Once a signal may have ended su, a session stays the run's for as long as it has an orphan that we have adopted.
+func (p *Process) followSessionsLocked() {
+	g := &p.groups
+	before := g.mark.Sessions
+	g.mark.Sessions = nil
+	if g.disturbed || g.state != notStopping {
+		g.mark.Sessions = watchdog.Occupied(before, os.Getpid())
+	}
+
+	known := slices.Clone(g.others)
+	if !g.ownEnded {
+		known = append(known, p.group)
+	}
+	g.mark.AddSessions(known)
+	p.watchdog.sendChanges('>', '<', before, g.mark.Sessions)
 }
 
 // findOthersLocked looks for the other groups, which include those of known that still exist. The watchdog has to know
@@ -188,16 +224,7 @@ func (p *Process) findOthersLocked(known []int) {
 		found = slices.DeleteFunc(found, func(group int) bool { return group == p.group })
 	}
 
-	for _, group := range found {
-		if !slices.Contains(g.others, group) {
-			p.watchdog.send('+', int64(group))
-		}
-	}
-	for _, group := range g.others {
-		if !slices.Contains(found, group) {
-			p.watchdog.send('-', int64(group))
-		}
-	}
+	p.watchdog.sendChanges('+', '-', g.others, found)
 	g.others = found
 }
 

@@ -11,8 +11,9 @@
 //     A supervisor that is killed at any instant leaves no command behind.
 //   - On Linux the command itself also gets SIGKILL when this process dies (PR_SET_PDEATHSIG), and orphans of the group
 //     become children of this process (PR_SET_CHILD_SUBREAPER), so that they are waited for.
-//   - On Linux, stopping or killing the command also ends the other groups that it has created, as timeout(1) does.
-//     They are recognized by PAWL_OWNER and PAWL_TOKEN in Command.Env. A command that ends by itself leaves them.
+//   - On Linux, the other groups that the command has created, as timeout(1) does, are awaited too. Stopping or killing
+//     the command also ends them. They are recognized by PAWL_OWNER and PAWL_TOKEN in Command.Env, or by being in a
+//     session that su or runuser has started.
 //
 // It cannot kill processes that have left the session (setsid) or that belong to another user (sudo). If supervisor and
 // watchdog are killed together, only the command's first process dies, and only on Linux. With Command.Foreground there

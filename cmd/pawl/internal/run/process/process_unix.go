@@ -96,24 +96,28 @@ func (p *Process) run(started chan<- error) {
 	}
 	close(started)
 
-	polls := 0
-	for {
-		p.reap()
+	p.reapUntil(sigchld, func() bool { return isClosed(p.ended) })
+	p.reapUntil(sigchld, func() bool { return !p.remains() })
+}
+
+// reapUntil reaps children until done returns true. SIGCHLD reports the end of most processes, since we adopt orphans.
+// It polls for the others, and for new sessions.
+func (p *Process) reapUntil(sigchld <-chan os.Signal, done func() bool) {
+	const minPoll, maxPoll = 5 * time.Millisecond, time.Second
+	poll := time.NewTimer(minPoll)
+	defer poll.Stop()
+	p.reap()
+	for polls := 0; !done(); {
 		select {
-		case <-p.ended:
-			if !p.remains() {
-				return
-			}
-			// SIGCHLD reports most remaining processes, since we adopt orphans. Poll for the others.
-			t := time.NewTimer(task.Backoff(5*time.Millisecond, time.Second, polls))
-			select {
-			case <-sigchld:
-			case <-t.C:
-				polls++
-			}
-			t.Stop()
-		default:
-			<-sigchld
+		case <-sigchld:
+			p.reap()
+		case <-poll.C:
+			polls++
+			poll.Reset(task.Backoff(minPoll, maxPoll, polls))
+			p.reap()
+			p.mu.Lock()
+			p.followSessionsLocked()
+			p.mu.Unlock()
 		}
 	}
 }
@@ -250,9 +254,8 @@ func (p *Process) informLocked() {
 
 	p.watchdog.send('o', int64(p.groups.mark.SupervisorGroup))
 	p.watchdog.send('s', int64(p.groups.mark.Session))
-	for _, other := range p.groups.others {
-		p.watchdog.send('+', int64(other))
-	}
+	p.watchdog.sendChanges('+', '-', nil, p.groups.others)
+	p.watchdog.sendChanges('>', '<', nil, p.groups.mark.Sessions)
 
 	p.watchdog.send('k', p.killAt)
 }
@@ -298,6 +301,7 @@ func (p *Process) onFirstExit(r Result) {
 	}
 
 	p.result = r
+	p.groups.disturbed = p.groups.disturbed || r.Signal != nil
 	p.groups.onExit(r)
 	clear(p.groups.sent)
 	close(p.ended)
@@ -331,7 +335,7 @@ func (p *Process) replaceWatchdogLocked() {
 // Ended is closed when the command's first process has ended.
 func (p *Process) Ended() <-chan struct{} { return p.ended }
 
-// Gone is closed when its whole group has ended and, if it was stopped, its other groups too.
+// Gone is closed when its whole group has ended, and its other groups too.
 func (p *Process) Gone() <-chan struct{} { return p.gone }
 
 // Result returns how the first process ended; zero before Ended.

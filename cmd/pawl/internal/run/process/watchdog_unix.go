@@ -5,6 +5,7 @@ package process
 import (
 	"fmt"
 	"os"
+	"slices"
 	"syscall"
 	"time"
 
@@ -57,6 +58,20 @@ func (g *watchdogConn) send(what byte, n int64) {
 	}
 	g.w.SetWriteDeadline(time.Now().Add(100 * time.Millisecond))
 	fmt.Fprintf(g.w, "%c%019d", what, n)
+}
+
+// sendChanges sends the messages that turn the list before into after.
+func (g *watchdogConn) sendChanges(add, remove byte, before, after []int) {
+	for _, id := range after {
+		if !slices.Contains(before, id) {
+			g.send(add, int64(id))
+		}
+	}
+	for _, id := range before {
+		if !slices.Contains(after, id) {
+			g.send(remove, int64(id))
+		}
+	}
 }
 
 // program returns the path of the running program. On Linux it is right even when the file was replaced meanwhile.

@@ -9,11 +9,16 @@ type Mark struct {
 	Session         int // 0 is valid: the session's leader is outside the PID namespace
 	SupervisorGroup int // never counts as the run's
 
+	Sessions []int // of su and runuser; all their processes count as marked
+
 	owner, token string // entries of the environment
 }
 
 // NoSession is the Session of a Mark that no process has.
 const NoSession = -1
+
+// anyParent is the argument of Occupied that accepts every process.
+const anyParent = 0
 
 // NewMark returns the mark of a command with the environment env. Its Session is NoSession.
 func NewMark(env []string) Mark {

@@ -19,7 +19,7 @@ const (
 )
 
 // Groups returns the run's process groups: those in which a process has the mark, and those of known that still exist
-// in the session. A group stays the run's when its marked process has ended, so callers pass their last result.
+// in its sessions. A group stays the run's when its marked process has ended, so callers pass their last result.
 func (m Mark) Groups(known []int) []int {
 	if m.Session == NoSession || m.owner == "" || m.token == "" {
 		return nil
@@ -42,11 +42,11 @@ func (m Mark) Groups(known []int) []int {
 // scan reads /proc once for Groups.
 func (m Mark) scan(known []int) (groups []int, sawEmptyEnvironment bool) {
 	for _, pid := range processes() {
-		group, eligible := m.groupOf(pid)
-		if !eligible || slices.Contains(groups, group) {
+		group, session := m.placeOf(pid)
+		if session == NoSession || slices.Contains(groups, group) {
 			continue
 		}
-		if slices.Contains(known, group) {
+		if slices.Contains(known, group) || session != m.Session && !ended(pid) {
 			groups = append(groups, group)
 			continue
 		}
@@ -54,7 +54,7 @@ func (m Mark) scan(known []int) (groups []int, sawEmptyEnvironment bool) {
 		env, err := environment(pid)
 		switch {
 		case err != nil: // It has ended, or belongs to another user.
-		case slices.Contains(env, m.owner) && slices.Contains(env, m.token):
+		case m.isIn(env):
 			groups = append(groups, group)
 		case len(env) == 0 && !ended(pid):
 			sawEmptyEnvironment = true
@@ -63,17 +63,39 @@ func (m Mark) scan(known []int) (groups []int, sawEmptyEnvironment bool) {
 	return groups, sawEmptyEnvironment
 }
 
-// groupOf returns the group of a process, and whether that can be the run's.
-func (m Mark) groupOf(pid int) (group int, eligible bool) {
+func (m Mark) isIn(env []string) bool {
+	return slices.Contains(env, m.owner) && slices.Contains(env, m.token)
+}
+
+// HasChildOf reports whether a child of the given process can be in one of the run's groups. It is faster than Groups,
+// which may wait for an exec.
+func (m Mark) HasChildOf(parent int) bool {
+	isChild := func(pid int) bool {
+		_, session := m.placeOf(pid)
+		return session != NoSession && statOf(pid).parent == parent
+	}
+	for range minScans {
+		if slices.ContainsFunc(processes(), isChild) {
+			return true
+		}
+	}
+	return false
+}
+
+// placeOf returns the group and the session of a process. The session is NoSession if the group cannot be the run's.
+func (m Mark) placeOf(pid int) (group, session int) {
 	// To kill(2), the group 0 is the caller's own, and the group 1 is every process.
 	group, err := syscall.Getpgid(pid)
 	if err != nil || group <= 1 || group == m.SupervisorGroup {
-		return 0, false
+		return 0, NoSession
 	}
 
 	// The session is read last, so that a concurrent setsid cannot pair its new group with the old session.
-	session, _, errno := syscall.RawSyscall(syscall.SYS_GETSID, uintptr(pid), 0, 0)
-	return group, errno == 0 && int(session) == m.Session
+	session = sessionOf(pid)
+	if session != m.Session && !slices.Contains(m.Sessions, session) {
+		return 0, NoSession
+	}
+	return group, session
 }
 
 // environment returns the entries with which a process was started.

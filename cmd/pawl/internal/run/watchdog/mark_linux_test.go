@@ -2,6 +2,7 @@ package watchdog
 
 import (
 	"crypto/rand"
+	"os"
 	"os/exec"
 	"slices"
 	"strings"
@@ -47,5 +48,31 @@ func TestKnownGroupCountsOnlyInTheSession(t *testing.T) {
 
 	if got := mark.Groups([]int{group}); got != nil {
 		t.Errorf("found the groups %v", got)
+	}
+}
+
+// The ID of a session that has ended can pass to a stranger.
+func TestSessionIsKeptOnlyWhileItIsOccupied(t *testing.T) {
+	c := exec.Command("sleep", "600")
+	c.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	if err := c.Start(); err != nil {
+		t.Fatal(err)
+	}
+	defer c.Wait()
+	defer c.Process.Kill()
+	sessions := []int{c.Process.Pid}
+
+	for parent, want := range map[int][]int{anyParent: sessions, os.Getpid(): sessions, c.Process.Pid: nil} {
+		if got := Occupied(sessions, parent); !slices.Equal(got, want) {
+			t.Errorf("with the parent %d: got %v, want %v", parent, got, want)
+		}
+	}
+
+	c.Process.Kill()
+	if err := unix.Waitid(unix.P_PID, c.Process.Pid, nil, unix.WEXITED|unix.WNOWAIT, nil); err != nil {
+		t.Fatal(err)
+	}
+	if got := Occupied(sessions, anyParent); got != nil {
+		t.Errorf("a zombie keeps the sessions %v", got)
 	}
 }

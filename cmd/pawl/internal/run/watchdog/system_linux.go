@@ -56,17 +56,42 @@ func Members(groups ...int) int {
 	return n
 }
 
+// sessionOf returns the session of a process, or NoSession.
+func sessionOf(pid int) int {
+	session, _, errno := syscall.RawSyscall(syscall.SYS_GETSID, uintptr(pid), 0, 0)
+	if errno != 0 {
+		return NoSession
+	}
+	return int(session)
+}
+
+// stat is the beginning of /proc/PID/stat. It is zero for a process that is gone.
+type stat struct {
+	name   string
+	state  byte // of the main thread
+	parent int
+}
+
+func statOf(pid int) stat {
+	b, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat") // pid (name) state parent …; name may hold anything
+	begin, end := slices.Index(b, '('), len(b)-1
+	for end > begin && b[end] != ')' {
+		end--
+	}
+	if begin < 0 || end <= begin || end+len(") S ") >= len(b) {
+		return stat{}
+	}
+
+	rest := b[end+len(") S "):]
+	parent, _ := strconv.Atoi(string(rest[:max(slices.Index(rest, ' '), 0)]))
+	return stat{name: string(b[begin+1 : end]), state: b[end+len(") ")], parent: parent}
+}
+
 // ended reports whether a process is gone or a zombie.
 func ended(pid int) bool {
-	dir := "/proc/" + strconv.Itoa(pid)
-	b, err := os.ReadFile(dir + "/stat") // pid (comm) state …; comm may hold anything
-	i := len(b) - 1
-	for i >= 0 && b[i] != ')' {
-		i--
+	if state := statOf(pid).state; state != 'Z' && state != 'X' {
+		return state == 0
 	}
-	if err != nil || i+2 >= len(b) || b[i+2] != 'Z' && b[i+2] != 'X' {
-		return err != nil
-	}
-	threads, _ := os.ReadDir(dir + "/task") // The state is only that of the main thread.
+	threads, _ := os.ReadDir("/proc/" + strconv.Itoa(pid) + "/task")
 	return len(threads) <= 1
 }

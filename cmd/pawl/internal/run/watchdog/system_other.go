@@ -14,4 +14,13 @@ func Members(...int) int { return -1 }
 // Groups returns nil: the mark is read only on Linux.
 func (Mark) Groups([]int) []int { return nil }
 
+// HasChildOf returns false, since Groups finds nothing.
+func (Mark) HasChildOf(int) bool { return false }
+
+// AddSessions adds none: sessions are followed only on Linux.
+func (*Mark) AddSessions([]int) {}
+
+// Occupied returns nil, since there are no sessions.
+func Occupied([]int, int) []int { return nil }
+
 func setName(string) {}

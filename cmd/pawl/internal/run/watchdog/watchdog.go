@@ -22,6 +22,8 @@ import (
 //	s N    Mark.Session; the rest of the mark is in the watchdog's environment
 //	+ N    another group of the command, which may lose its mark
 //	- N    that group has ended
+//	> N    one of Mark.Sessions
+//	< N    that session has ended, or is now a daemon's
 //	k T    kill at T of Now unless a later message says otherwise; 0: never
 type message struct {
 	what byte
@@ -42,6 +44,10 @@ func (m message) applyTo(c *command) {
 		c.others = append(c.others, n)
 	case '-':
 		c.others = slices.DeleteFunc(c.others, func(group int) bool { return group == n })
+	case '>':
+		c.mark.Sessions = append(c.mark.Sessions, n)
+	case '<':
+		c.mark.Sessions = slices.DeleteFunc(c.mark.Sessions, func(session int) bool { return session == n })
 	case 'k':
 		c.killAt = m.n
 	}
@@ -105,6 +111,7 @@ func run(in io.Reader, out io.Writer, scratch string) int {
 				c.kill()
 				c.killAt = 0
 			}
+			c.mark.Sessions = Occupied(c.mark.Sessions, anyParent) // The supervisor may be stopped.
 		}
 	}
 }
