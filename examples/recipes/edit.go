@@ -18,12 +18,16 @@ func BeginEdit(ctx context.Context, locks *pawl.Client, document, user string) (
 	return lease.Detach()
 }
 
-// FinishEdit saves and unlocks, on any replica. It returns pawl.ErrNotHeld if the ten minutes are over.
-func FinishEdit(ctx context.Context, locks *pawl.Client, ticket string, save func(context.Context) error) error {
-	lease, err := locks.Attach(ctx, ticket)
-	if err != nil {
-		return err
-	}
-	defer lease.Unlock()
-	return save(lease.Context(ctx))
+// FinishEdit saves and unlocks, on any replica. It returns pawl.ErrNotHeld if the ten minutes are over, or if the edit
+// is finished already.
+func FinishEdit(ctx context.Context, locks *pawl.Client, document, ticket string, save func(context.Context) error) error {
+	// Two requests with one ticket could both attach it, as after a double click.
+	return locks.Mutex("save:"+document).Do(ctx, func(ctx context.Context) error {
+		lease, err := locks.Attach(ctx, ticket)
+		if err != nil {
+			return err
+		}
+		defer lease.Unlock()
+		return save(lease.Context(ctx))
+	})
 }

@@ -62,6 +62,7 @@ var scenarios = []scenario{
 	{"job-calls", []string{"histories", "calls"}, callsShareTicks},
 	{"job-zone", []string{"histories", "calls"}, zoneIsShared},
 	{"idempotency", []string{"once", "idempotency"}, responseIsReplayed},
+	{"idempotency-failure", []string{"once", "idempotency"}, recordedFailureIsNotRepeated},
 	{"idempotency-upload", []string{"once", "idempotency"}, uploadIsReplayed},
 	{"idempotency-redirect", []string{"once", "idempotency"}, redirectedRequestRunsOnce},
 	{"command", []string{"command"}, commandsExclude},

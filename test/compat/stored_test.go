@@ -165,3 +165,15 @@ func responseIsReplayed(p pair) {
 		p.Errorf("VIOLATION: another request with the key got %q (ran: %v), want 422", got.Value, got.Ran)
 	}
 }
+
+// recordedFailureIsNotRepeated checks that neither version runs a request again whose failure one of them has recorded.
+func recordedFailureIsNotRepeated(p pair) {
+	failing := request{Op: "post", Name: p.name, Kind: "one phone", Value: "fail"}
+	p.first.do(failing)
+	p.second.do(failing)
+	for _, replica := range []*peer{p.first, p.second} {
+		if got := replica.do(failing); got.Ran || !strings.HasPrefix(got.Value, "50") {
+			p.Errorf("VIOLATION: the retry got %q (ran: %v), want a failure", got.Value, got.Ran)
+		}
+	}
+}

@@ -53,8 +53,8 @@ func node(ctx context.Context, q request) (r response, err error) {
 }
 
 // post sends the body q.Kind with the idempotency key q.Name to a handler that responds with q.Value. It returns the
-// status, a header and the body of the response. A body that begins with "--A" is multipart, and the values "silent" and
-// "redirect" make the handler behave so.
+// status, a header and the body of the response. A body that begins with "--A" is multipart, and the values "silent",
+// "fail" and "redirect" make the handler behave so.
 func post(ctx context.Context, q request) (r response, err error) {
 	wrap, err := idempotency.Middleware(locks, func(*http.Request) string { return "ann" }, nil)
 	if err != nil {
@@ -72,6 +72,8 @@ func post(ctx context.Context, q request) (r response, err error) {
 		w.Header().Set("Location", "/orders/"+q.Value)
 		switch q.Value {
 		case "silent":
+		case "fail":
+			w.WriteHeader(http.StatusGatewayTimeout)
 		case "redirect":
 			w.WriteHeader(http.StatusTemporaryRedirect)
 		default:
