@@ -225,7 +225,7 @@ func (s *user) use(t *testing.T, module, version, next string) {
 
 // checkRequirements fails if a module requires another that its packages do not import: a requirement
 // of its tests would upgrade that module in every program that uses pawl. The program in dir must import all of it.
-// The root module, which includes kubelock, may require nothing at all.
+// The root module, which includes kubelock, may require only golang.org/x/text.
 //
 // The tests of goredis compare both libraries. It may require the rueidis that redislock requires, which every program
 // with goredis has in its module graph anyway.
@@ -241,11 +241,11 @@ func (s *user) checkRequirements(t *testing.T, dir, module, version string) {
 	if err := json.Unmarshal([]byte(s.run(t, dir, "go", "mod", "edit", "-json", file)), &mod); err != nil {
 		t.Fatal(err)
 	}
-	if module == root && len(mod.Require) > 0 {
-		t.Errorf("the root module must require nothing, but requires %v", mod.Require)
-	}
 	imported := strings.Fields(s.run(t, dir, "go", "list", "-e", "-f", `{{join .Deps " "}}`, module+"/..."))
 	for _, r := range mod.Require {
+		if module == root && r.Path != "golang.org/x/text" {
+			t.Errorf("the root module may require only golang.org/x/text, but requires %s", r.Path)
+		}
 		provides := func(path string) bool { return path == r.Path || strings.HasPrefix(path, r.Path+"/") }
 		if module == root+"/redislock/goredis" && r.Path == rueidis {
 			edge := fmt.Sprintf("%s/redislock@%s %s@%s\n", root, version, rueidis, r.Version)
