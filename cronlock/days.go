@@ -27,8 +27,8 @@ func (c calendar) ambiguity(fields []string) string {
 	}
 
 	either := slices.Clone(fields)
-	either[dayField] = strings.ReplaceAll(either[dayField], "*", "1-31")
-	either[weekdayField] = strings.ReplaceAll(either[weekdayField], "*", "0-6")
+	either[dayField] = strings.NewReplacer("*", "1-31", "?", "1-31").Replace(fields[dayField])
+	either[weekdayField] = strings.NewReplacer("*", "0-6", "?", "0-6").Replace(fields[weekdayField])
 	return problem + fmt.Sprintf("For the days that match either, write %q. For those that match both, as in a crontab, "+
 		`write a weekday of the month, as in "0 3 * * sun#1", or write * in one field and let the job check the date`,
 		strings.Join(either, " "))

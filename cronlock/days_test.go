@@ -15,6 +15,7 @@ func TestDaysThatCronCombinesDifferentlyAreRefused(t *testing.T) {
 	for spec, either := range map[string]string{
 		"0 3 1-7 * */7":    "0 3 1-7 * 0-6/7",
 		"0 3 */2 * mon":    "0 3 1-31/2 * mon",
+		"0 3 ?/2 * mon":    "0 3 1-31/2 * mon",
 		"0 3 */10 * */2":   "0 3 1-31/10 * 0-6/2",
 		"0 3 */2,4 * 0-6":  "0 3 1-31/2,4 * 0-6",
 		"0 3 1,* * mon":    "",

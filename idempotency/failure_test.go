@@ -107,6 +107,14 @@ func TestPanicHasAnUnknownOutcome(t *testing.T) {
 		}
 		s.want(s.replica(), post(), "replay "+outcomeUnknown)
 	})
+	inFakeTime(t, "is logged if it may not be recorded", func(t *testing.T, s *service) {
+		s.handle = firstRun(func(http.ResponseWriter, *http.Request) {
+			s.backend.Expire(nameOf("ann", "k"))
+			faultyCode("a bug")
+		})
+		panicOf(func() { s.replica().ServeHTTP(httptest.NewRecorder(), post()) })
+		s.wantLog("perhaps not recorded")
+	})
 	inFakeTime(t, "Goexit", func(t *testing.T, s *service) {
 		s.handle = firstRun(func(http.ResponseWriter, *http.Request) { runtime.Goexit() })
 		s.start(s.replica(), post(), "")()

@@ -145,11 +145,18 @@ func (h *handler) once(w http.ResponseWriter, req *request) (out *recorder, stor
 	}
 
 	// The end is deferred so that a panic is recorded too. It then goes on to the server, with its stack.
-	result, runErr := unknownOutcome.record(req), error(nil)
-	defer func() { stored, err = run.end(result, runErr) }()
+	result, runErr, panicked := unknownOutcome.record(req), error(nil), true
+	defer func() {
+		stored, err = run.end(result, runErr)
+		if panicked && err != nil {
+			h.locks.Logger().Warn("idempotency: the handler's panic is perhaps not recorded; a retry may run the handler again",
+				"name", req.name, "error", err)
+		}
+	}()
 
 	out = newRecorder(w, h.opts.MaxResponse)
 	result, runErr = h.run(held, req, out)
+	panicked = false
 	return out, stored, err
 }
 

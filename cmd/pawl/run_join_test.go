@@ -132,7 +132,7 @@ func checkShortSession(s *sandbox) {
 // script writes a file for sh.
 func (s *sandbox) script(name, text string) {
 	s.t.Helper()
-	if err := os.WriteFile(s.path(name), []byte(text), 0o755); err != nil {
+	if err := os.WriteFile(s.path(name), []byte(text), 0o644); err != nil {
 		s.t.Fatal(err)
 	}
 }

@@ -83,6 +83,23 @@ func TestOtherUserWorkUnderSuKeepsTheLockAfterCtrlC(t *testing.T) {
 	s.wantWorkEnded()
 }
 
+// The signal does not go through pawl, and the script goes on.
+func TestOtherUserWorkUnderSuKeepsTheLockAfterATimeout(t *testing.T) {
+	t.Parallel()
+	for _, signal := range []string{"TERM", "KILL"} {
+		t.Run(signal, func(t *testing.T) {
+			t.Parallel()
+			s := onFilesWithNobody(t)
+			p := s.startWork(`timeout -s ` + signal + ` 5 su` + asNobody + `'sh work; :'; sleep 2`)
+			p.awaitErr("the lock is kept until then")
+			s.expect(1, "held by", "run", "-n", "x", "--", "true")
+
+			s.remove("working")
+			p.wantCode(0)
+		})
+	}
+}
+
 func TestOtherUserDaemonIsLeftAlone(t *testing.T) {
 	t.Parallel()
 	const lasting = "sleep 2" // pawl sees the session meanwhile
@@ -111,6 +128,13 @@ func TestOtherUserDaemonIsLeftAlone(t *testing.T) {
 		t.Parallel()
 		s := onFilesWithNobody(t)
 		s.startWork(`exec su` + asNobody + `'sh work & ` + lasting + `'`).wantCode(0)
+		s.wantWorkLeftAlone()
+	})
+	t.Run("the command has survived a signal", func(t *testing.T) {
+		t.Parallel()
+		s := onFilesWithNobody(t)
+		s.startWork(`trap 'reloaded=1' HUP; kill -HUP $PPID; until test "$reloaded"; do sleep 0.05; done; su` + asNobody +
+			`'sh work & ` + lasting + `'`).wantCode(0)
 		s.wantWorkLeftAlone()
 	})
 	t.Run("su is not the run's", func(t *testing.T) {

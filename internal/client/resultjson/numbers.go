@@ -2,6 +2,7 @@ package resultjson
 
 import (
 	"bytes"
+	"encoding"
 	"encoding/json"
 	"reflect"
 	"strconv"
@@ -39,7 +40,7 @@ func hasLongNumber(text []byte) bool {
 
 // convertNumbers replaces each json.Number that the decoder has put into an interface below v.
 func convertNumbers(v reflect.Value) {
-	if !v.IsValid() || reflect.PointerTo(v.Type()).Implements(reflect.TypeFor[json.Unmarshaler]()) {
+	if !v.IsValid() || decodesItself(reflect.PointerTo(v.Type())) {
 		return
 	}
 	switch v.Kind() {
@@ -69,6 +70,11 @@ func convertNumbers(v reflect.Value) {
 			}
 		}
 	}
+}
+
+// decodesItself reports whether a value has been filled by its own method, which may have set it to shared data.
+func decodesItself(pointer reflect.Type) bool {
+	return pointer.Implements(reflect.TypeFor[json.Unmarshaler]()) || pointer.Implements(reflect.TypeFor[encoding.TextUnmarshaler]())
 }
 
 func numberOf(n json.Number) any {

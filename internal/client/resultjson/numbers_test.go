@@ -47,13 +47,24 @@ func (s *selfDecoded) UnmarshalJSON([]byte) error {
 	return nil
 }
 
+// fromText refers to data that other goroutines may read.
+type fromText struct{ Shared map[string]any }
+
+func (fromText) MarshalText() ([]byte, error) { return []byte("EUR"), nil }
+
+func (f *fromText) UnmarshalText([]byte) error {
+	f.Shared = map[string]any{"digits": json.Number("2")}
+	return nil
+}
+
 func TestTypeThatDecodesItselfIsLeftAlone(t *testing.T) {
 	own := selfDecoded{json.Number("7")}
 	wantSame(t, struct {
 		ID    any
 		Value selfDecoded
 		ByKey map[string]*selfDecoded
-	}{id, own, map[string]*selfDecoded{"a": &own}})
+		Text  fromText
+	}{id, own, map[string]*selfDecoded{"a": &own}, fromText{map[string]any{"digits": json.Number("2")}}})
 }
 
 func TestTextAfterALongNumberIsAnError(t *testing.T) {

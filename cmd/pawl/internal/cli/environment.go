@@ -20,7 +20,7 @@ func (g *globals) checkDefault(t target) error {
 	if t.source != defaultSource {
 		return nil
 	}
-	if sign := g.signOfAnotherBackend(t); sign != "" {
+	if sign := g.signOfAnotherBackend(); sign != "" {
 		return t.refusedAsDefault(sign)
 	}
 	return nil
@@ -34,12 +34,12 @@ func (t target) refusedAsDefault(sign string) error {
 			"To lock on this machine only, pass --backend " + watch.Quote(backend.Public(t.url))}
 }
 
-// signOfAnotherBackend says why t, the default backend, is probably a mistake, or returns "".
-func (g *globals) signOfAnotherBackend(t target) string {
+// signOfAnotherBackend says why the default backend is probably a mistake, or returns "".
+func (g *globals) signOfAnotherBackend() string {
 	_, isEmpty := os.LookupEnv(backend.URLVariable)
 	misspelled := misspelledBackendVariable()
 	password := backend.PasswordSource(g.passwordFile)
-	outer := os.Getenv("PAWL_BACKEND_KIND")
+	outer := os.Getenv(outerBackendVariable)
 	switch {
 	case isEmpty:
 		return "PAWL_BACKEND is empty (is a secret missing?)"
@@ -47,7 +47,7 @@ func (g *globals) signOfAnotherBackend(t target) string {
 		return fmt.Sprintf("%+.60q is set, which pawl does not read", misspelled)
 	case password != "":
 		return password + " is set"
-	case outer != "" && outer != t.kind && outer != "mem":
+	case outer != "":
 		return fmt.Sprintf("this is inside a pawl run on %.20s, whose --backend is not inherited", outer)
 	case os.Getenv("KUBERNETES_SERVICE_HOST") != "":
 		return "this is in a pod"
@@ -55,6 +55,19 @@ func (g *globals) signOfAnotherBackend(t target) string {
 		return "this is in a CI job"
 	}
 	return ""
+}
+
+// outerBackendVariable has the kind of a run's backend, for nested runs. It is set only if the default backend would
+// exclude fewer processes.
+const outerBackendVariable = "PAWL_OUTER_BACKEND"
+
+// isWiderThanDefault reports whether t may exclude processes that the default backend does not.
+func (t target) isWiderThanDefault() bool {
+	if t.source == defaultSource || t.kind == "mem" {
+		return false
+	}
+	local, err := backend.Local()
+	return err != nil || backend.Identity(local.Text, "") != backend.Identity(t.url, "")
 }
 
 // CIVariables returns the environment variables that show a CI system. Most systems set the first.

@@ -62,7 +62,7 @@ su(1). It leaves a daemon that is started with setsid alone.
 
 A pawl run inside COMMAND with the same backend and NAME joins the lock.`,
 		Example: `  pawl run backup -- pg_dump -f /var/backups/db.sql db
-  pawl run --schedule '0 3 * * *' -w 2h --max-hold 1h backup -- ./backup.sh   # from cron
+  pawl run --backend redis://db --schedule '0 3 * * *' -w 2h backup -- ./backup.sh   # from cron
   pawl run -w 30 deploy -- make deploy                   # wait 30 s at most
   pawl run -c 'cd /srv && git pull && make' deploy       # through a shell`,
 		SuggestFor:            []string{"lock", "flock", "exec"},
@@ -153,8 +153,9 @@ With --schedule:
     is blocked by an earlier run    pawl exits with 1 (-E)
     has failed or was skipped, or
     its outcome is unknown          pawl exits with 65
-  Give each job its own NAME: of two lines with one NAME that are due together, one exits
-  with 64. To keep jobs from overlapping, nest a pawl run with a common NAME in each.
+  Give each job its own NAME: of two lines with one NAME that are due together, only one
+  runs. The other exits with 64 if its COMMAND differs. To keep jobs from overlapping,
+  nest a pawl run with a common NAME in each.
   A tick is skipped if the next one becomes due while pawl waits for the backend or for
   an earlier run, unless pawl takes over from a node that has died. If an earlier run was
   the reason and you pass -E, pawl exits with that code instead of 65.

@@ -36,10 +36,10 @@ type groups struct {
 	state      stopState
 	mark       watchdog.Mark
 	sent       map[syscall.Signal]bool // to the own group: since the start, or else since the first process has ended
-	disturbed  bool                    // a terminating signal was sent, or the first process has died of a signal
 	ownEnded   bool                    // its ID may be another group's by now
 	others     []int
 	terminated []int // the other groups that got the last SIGTERM
+	leaderless []int // the sessions of mark whose leader this process has reaped
 }
 
 func newGroups(c Command) groups {
@@ -56,7 +56,6 @@ func (g *groups) advance(to stopState) { g.state = max(g.state, to) }
 
 // onSignal records a signal for the command.
 func (g *groups) onSignal(n syscall.Signal) {
-	g.disturbed = g.disturbed || isEnding(n)
 	switch n {
 	case syscall.SIGKILL:
 		g.advance(killing)
@@ -67,8 +66,6 @@ func (g *groups) onSignal(n syscall.Signal) {
 		g.sent[n] = true
 	}
 }
-
-func isEnding(n syscall.Signal) bool { return slices.Contains(Ending(), os.Signal(n)) }
 
 // onExit records how the first process has ended, or one that has outlived it.
 func (g *groups) onExit(r Result) {
@@ -191,28 +188,10 @@ func (p *Process) signalOthersLocked(n syscall.Signal) error {
 		g.terminated = g.others
 	}
 	err := killGroups(g.others, n)
-	if isEnding(n) {
+	if slices.Contains(Ending(), os.Signal(n)) {
 		killGroups(g.others, syscall.SIGCONT) // A stopped process would never end.
 	}
 	return err
-}
-
-// followSessionsLocked updates the sessions of su and runuser. What is left in one after su has ended by itself is a
-// daemon. Once a signal may have ended su, a session stays the run's for as long as it has an orphan that we have adopted.
-func (p *Process) followSessionsLocked() {
-	g := &p.groups
-	before := g.mark.Sessions
-	g.mark.Sessions = nil
-	if g.disturbed || g.state != notStopping {
-		g.mark.Sessions = watchdog.Occupied(before, os.Getpid())
-	}
-
-	known := slices.Clone(g.others)
-	if !g.ownEnded {
-		known = append(known, p.group)
-	}
-	g.mark.AddSessions(known)
-	p.watchdog.sendChanges('>', '<', before, g.mark.Sessions)
 }
 
 // findOthersLocked looks for the other groups, which include those of known that still exist. The watchdog has to know
@@ -239,6 +218,7 @@ func (p *Process) hasEndedLocked(group int) bool {
 	var status unix.WaitStatus
 	pid, err := unix.Wait4(-group, &status, unix.WNOHANG, nil)
 	if pid > 0 {
+		p.groups.onReaped(pid)
 		p.groups.onExit(resultOf(status))
 	}
 	return err == unix.ECHILD && watchdog.Members(group) == 0

@@ -301,7 +301,6 @@ func (p *Process) onFirstExit(r Result) {
 	}
 
 	p.result = r
-	p.groups.disturbed = p.groups.disturbed || r.Signal != nil
 	p.groups.onExit(r)
 	clear(p.groups.sent)
 	close(p.ended)
@@ -311,6 +310,7 @@ func (p *Process) onFirstExit(r Result) {
 func (p *Process) onOtherExit(pid int, r Result) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.groups.onReaped(pid)
 	switch {
 	case p.watchdog != nil && pid == p.watchdog.pid:
 		p.replaceWatchdogLocked()

@@ -20,7 +20,8 @@ type command struct {
 // kill sends SIGKILL to all processes of c, and waits up to 10 s until its groups have ended. It returns ESRCH if there
 // was nothing to kill. Any other error is that of the command's own group or first process.
 func (c *command) kill() error {
-	c.mark.AddSessions(append([]int{c.group}, c.others...)) // while su is still their parent
+	unreported := c.mark.SessionsOfSu(append([]int{c.group}, c.others...)) // while su is still their parent
+	c.mark.Sessions = append(c.mark.Sessions, unreported...)
 	err := c.killOwn()
 
 	// A process may create a group between the scan and the signal, so the last scan follows the end of all the others.

@@ -72,7 +72,7 @@ func (m Mark) isIn(env []string) bool {
 func (m Mark) HasChildOf(parent int) bool {
 	isChild := func(pid int) bool {
 		_, session := m.placeOf(pid)
-		return session != NoSession && statOf(pid).parent == parent
+		return session != NoSession && ParentOf(pid) == parent
 	}
 	for range minScans {
 		if slices.ContainsFunc(processes(), isChild) {

@@ -87,6 +87,9 @@ func statOf(pid int) stat {
 	return stat{name: string(b[begin+1 : end]), state: b[end+len(") ")], parent: parent}
 }
 
+// ParentOf returns the parent of a process, or 0 if that is not known.
+func ParentOf(pid int) int { return statOf(pid).parent }
+
 // ended reports whether a process is gone or a zombie.
 func ended(pid int) bool {
 	if state := statOf(pid).state; state != 'Z' && state != 'X' {

@@ -17,8 +17,11 @@ func (Mark) Groups([]int) []int { return nil }
 // HasChildOf returns false, since Groups finds nothing.
 func (Mark) HasChildOf(int) bool { return false }
 
-// AddSessions adds none: sessions are followed only on Linux.
-func (*Mark) AddSessions([]int) {}
+// SessionsOfSu returns nil: sessions are followed only on Linux.
+func (Mark) SessionsOfSu([]int) []int { return nil }
+
+// ParentOf returns 0, for unknown.
+func ParentOf(int) int { return 0 }
 
 // Occupied returns nil, since there are no sessions.
 func Occupied([]int, int) []int { return nil }
