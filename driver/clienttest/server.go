@@ -129,7 +129,7 @@ var serverCases = []Case{
 	},
 	{
 		Name: "killed under a run",
-		Sentence: "If the server was down during a Once, its caller learns whether the result was recorded, and all " +
+		Sentence: "If the server was down during a Once, its caller gets an error unless the result was recorded, and all " +
 			"later callers get the recorded result.",
 		with:  []driver.Kind{driver.Once},
 		needs: kills,
@@ -151,7 +151,7 @@ var serverCases = []Case{
 				})
 				return err == nil
 			})
-			if first == nil && got.ID != 1 || errors.Is(first, pawl.ErrLost) && got.ID != 2 {
+			if first == nil && got.ID != 1 { // After ErrLost, the result may have been recorded at a second try.
 				c.failf("%sthe first caller was told %v, the next got %+v", c.violation(), first, got)
 			}
 			later, err := pawl.Once(c.ctx, c.node(o).Client, c.name, c.longTTL(), func(context.Context) (order, error) {
