@@ -2,6 +2,8 @@ package recipes
 
 import (
 	"context"
+	"crypto/sha256"
+	"fmt"
 	"time"
 
 	"github.com/pawl-lock/pawl"
@@ -20,9 +22,10 @@ func BeginEdit(ctx context.Context, locks *pawl.Client, document, user string) (
 
 // FinishEdit saves and unlocks, on any replica. It returns pawl.ErrNotHeld if the ten minutes are over, or if the edit
 // is finished already.
-func FinishEdit(ctx context.Context, locks *pawl.Client, document, ticket string, save func(context.Context) error) error {
+func FinishEdit(ctx context.Context, locks *pawl.Client, ticket string, save func(context.Context) error) error {
 	// Two requests with one ticket could both attach it, as after a double click.
-	return locks.Mutex("save:"+document).Do(ctx, func(ctx context.Context) error {
+	saving := locks.Mutex(fmt.Sprintf("save:%x", sha256.Sum256([]byte(ticket))))
+	return saving.Do(ctx, func(ctx context.Context) error {
 		lease, err := locks.Attach(ctx, ticket)
 		if err != nil {
 			return err

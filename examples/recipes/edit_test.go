@@ -25,7 +25,7 @@ func TestEditIsFinishedOnAnotherReplica(t *testing.T) {
 		time.Sleep(9 * time.Minute)
 
 		stopped := errors.New("the result of save")
-		err = FinishEdit(t.Context(), second, "7", ticket, func(ctx context.Context) error {
+		err = FinishEdit(t.Context(), second, ticket, func(ctx context.Context) error {
 			time.Sleep(time.Hour) // the lease is renewed again
 			_, err := BeginEdit(t.Context(), client(t, backend), "7", "bob")
 			if held, ok := errors.AsType[*pawl.HeldError](err); !ok || held.Holder.Label != "ann" {
@@ -54,7 +54,7 @@ func TestEditThatIsSubmittedTwiceIsSavedOnce(t *testing.T) {
 		var requests sync.WaitGroup
 		for range 2 {
 			requests.Go(func() {
-				err := FinishEdit(t.Context(), client(t, backend), "7", ticket, func(context.Context) error {
+				err := FinishEdit(t.Context(), client(t, backend), ticket, func(context.Context) error {
 					saves.Add(1)
 					time.Sleep(time.Second)
 					return nil
@@ -79,7 +79,7 @@ func TestAbandonedEditExpires(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(11 * time.Minute)
-		err = FinishEdit(t.Context(), locks, "7", ticket, func(context.Context) error {
+		err = FinishEdit(t.Context(), locks, ticket, func(context.Context) error {
 			t.Error("VIOLATION: saved without the lock")
 			return nil
 		})
@@ -99,7 +99,7 @@ func TestMaxHoldOfTheSecondClientCountsFromAttach(t *testing.T) {
 		time.Sleep(5 * time.Minute)
 		attached := time.Now()
 		bounded := client(t, backend).With(pawl.Options{MaxHold: time.Minute})
-		err = FinishEdit(t.Context(), bounded, "7", ticket, func(ctx context.Context) error {
+		err = FinishEdit(t.Context(), bounded, ticket, func(ctx context.Context) error {
 			<-ctx.Done()
 			return context.Cause(ctx)
 		})

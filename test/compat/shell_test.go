@@ -37,8 +37,10 @@ func (s shell) cmd(limit time.Duration, args ...string) *exec.Cmd {
 	s.t.Cleanup(cancel)
 	cmd := exec.CommandContext(ctx, path, args...)
 	cmd.Dir = s.home
-	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + s.home, "XDG_STATE_HOME=" + s.home, "PAWL_BACKEND=" + s.backend,
-		"AWS_EC2_METADATA_DISABLED=true"}
+	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + s.home, "XDG_STATE_HOME=" + s.home, "AWS_EC2_METADATA_DISABLED=true"}
+	if s.backend != "" {
+		cmd.Env = append(cmd.Env, "PAWL_BACKEND="+s.backend)
+	}
 	testkit.DieWithParent(cmd)
 	return cmd
 }

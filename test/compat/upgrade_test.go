@@ -51,7 +51,7 @@ func upgrade(t *testing.T, l layout, r *release) {
 
 // migrate takes the step that docs/upgrading.md asks for after stored format 1. On ZooKeeper, it does so for one name.
 func (l layout) migrate(t *testing.T, name string) {
-	url, prefix := l.url, ""
+	url, args := l.url, []string{"migrate"}
 	switch l.driver {
 	case "zookeeper":
 		conn, _, err := zk.Connect([]string{strings.TrimPrefix(url, "zk://")}, timeout,
@@ -66,14 +66,14 @@ func (l layout) migrate(t *testing.T, name string) {
 	case "go-redis", "redis-fenced":
 		url = l.address
 	case "redis-prefix":
-		url, prefix = l.address, "app:"
+		url, args = l.address, append(args, "--prefix", "app:")
 	case "redis-plain-fenced":
 		url = l.address + "?layout=plain"
 	default:
 		return
 	}
 	// Exit code 1 reports locks that are in use, as those of the tests that share the server are.
-	if r := newShell(t, workingTree(t), url).run("migrate", "--prefix", prefix); r.code > 1 || r.code < 0 {
+	if r := newShell(t, workingTree(t), url).run(args...); r.code > 1 || r.code < 0 {
 		t.Fatalf("pawl migrate: exit code %d: %s", r.code, r.stderr)
 	}
 }

@@ -1,12 +1,14 @@
 package sim
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"reflect"
 	"slices"
 	"strings"
 
+	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/tests/workload"
 )
@@ -28,12 +30,21 @@ func (w *world) checkHolds(history *workload.History) []workload.Violation {
 		for _, id := range slices.Sorted(maps.Keys(l.holds)) {
 			h := l.holds[id][0]
 			isTick := strings.Contains(h.request.Name, "@") // callers do not see its lease
-			if h.kept && !used[h] && !isTick {
+			if h.kept && !used[h] && !isTick && !l.recordsAfterLoss(h, history) {
 				return violation("hold", "%v keeps %s after its release, although no caller has had it", l.process, id)
 			}
 		}
 	}
 	return nil
+}
+
+// recordsAfterLoss reports whether h can be the hold with which a Once records the result of a lease that it has lost.
+func (l *ledger) recordsAfterLoss(h *hold, history *workload.History) bool {
+	return h.request.Kind == driver.Once && slices.ContainsFunc(history.Leases, func(lease *workload.Lease) bool {
+		c := lease.Call
+		return c.Process == l.process && l.holdOf(lease).request.Name == h.request.Name &&
+			lease.Done < h.granted && h.granted < c.Ended && (errors.Is(c.Err, pawl.ErrLost) || errors.Is(c.Err, pawl.ErrUnknown))
+	})
 }
 
 func violation(check, format string, args ...any) []workload.Violation {
