@@ -173,6 +173,10 @@ func (s *step) recoverIfRebooted() error {
 	return s.driver.writeHeader(&s.header, s.floor)
 }
 
+// touchLockFile keeps a cleaner of old files from deleting the lock file during a long hold. It rewrites the header, which
+// every user of a shared directory may do. A failure is no reason to end a hold.
+func (s *step) touchLockFile() { s.driver.writeHeader(&s.header, s.reserved) }
+
 // alive reports whether a process may be running. A missing FIFO does not prove that it has exited.
 func (s *step) alive(process string) bool {
 	isAlive, known := s.isAlive[process]

@@ -42,3 +42,9 @@ func inUse(*os.File) bool { return false }
 
 // hasACL is false: access control lists are not examined here.
 func hasACL(string) bool { return false }
+
+// isInPrivateTmp is false: there is no systemd here.
+func isInPrivateTmp(string) bool { return false }
+
+// keepBit is none: FreeBSD lets only root set the sticky bit of a file.
+const keepBit = 0

@@ -2,6 +2,7 @@ package filelock
 
 import (
 	"os"
+	"strings"
 	"syscall"
 
 	"github.com/pawl-lock/pawl/internal/drivers/machine"
@@ -41,3 +42,26 @@ func hasACL(path string) bool {
 	n, err := syscall.Getxattr(path, "system.posix_acl_access", nil)
 	return err == nil && n > 0
 }
+
+// mountTable is a variable for tests.
+var mountTable = "/proc/self/mountinfo"
+
+// isInPrivateTmp reports whether dir, which is in /var/tmp, is hidden from other processes by systemd's PrivateTmp=.
+// That mounts a directory systemd-private-…/tmp there or, with the value "disconnected", var-tmp of a new tmpfs.
+func isInPrivateTmp(dir string) (private bool) {
+	table, _ := os.ReadFile(mountTable)
+	for line := range strings.Lines(string(table)) { // A later mount covers an earlier one.
+		fields := strings.Fields(line)
+		if len(fields) < 5 {
+			continue
+		}
+		if source, at := fields[3], fields[4]; at == "/var/tmp" || at == dir {
+			private = strings.Contains(source, "/systemd-private-") ||
+				source == "/var-tmp" && strings.Contains(line, " - tmpfs ")
+		}
+	}
+	return private
+}
+
+// keepBit is the sticky bit. systemd-tmpfiles does not delete a file that has it, however old the file is.
+const keepBit = syscall.S_ISVTX

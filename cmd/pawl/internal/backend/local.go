@@ -26,9 +26,20 @@ func Local() (URL, error) {
 	}
 	where, err := path()
 	if err != nil {
-		return URL{}, fmt.Errorf("%w; choose a backend with --backend or PAWL_BACKEND", err)
+		return URL{}, fmt.Errorf("%w; or choose a backend with --backend or PAWL_BACKEND", err)
 	}
 	return URL{Text: pathURL(kind, where).String(), Kind: kind}, nil
+}
+
+// isDefaultDirectory reports whether dir is a path of the default lock directory, which has two with XDG_STATE_HOME. If
+// that directory is refused, it returns false: whoever names a directory has chosen it.
+func isDefaultDirectory(dir string) bool {
+	path, err := filelock.DefaultPath()
+	if err != nil {
+		return false
+	}
+	state := os.Getenv("XDG_STATE_HOME")
+	return dir == path || filepath.IsAbs(state) && dir == filepath.Join(state, "pawl", "locks")
 }
 
 // Temporary returns the URL of a backend of the default kind in dir, which exists.
