@@ -62,7 +62,8 @@ func pathBytes(dir string, h driver.Hold) int {
 }
 
 // requestBytes returns the size of the largest request for a hold: the one that creates its nodes with data, or the one
-// that replaces each of them for a minimum hold.
+// that replaces each of them for a minimum hold. A persistent one needs up to 13 more bytes for each permit, for which
+// maxRequestBytes leaves room.
 func requestBytes(dir string, h driver.Hold, data []byte, acls []zk.ACL) int {
 	const opHeader = 9
 	path := pathBytes(dir, h)

@@ -194,21 +194,37 @@ func (c *contender) attempt(ctx context.Context, span int) (driver.Grant, error)
 
 	dec := l.decide(c.kind, own)
 	if dec.mismatch == 0 && l.hasSemaphore {
-		dec.mismatch, err = c.driver.semaphoreInUse(ctx, c.dir)
+		dec.mismatch, err = c.semaphoreInUse(ctx)
 		if err != nil {
 			return driver.Grant{}, err
 		}
 	}
 
-	switch {
-	case dec.mismatch != 0:
-		return driver.Grant{}, c.abort(ctx, &driver.MismatchError{Have: dec.mismatch, Want: c.req.Kind})
-	case dec.blocker == "":
+	if dec.mismatch == 0 && dec.blocker == "" {
 		return c.grant(ctx, c.dir, l.czxid, []node{*own}, begun, span)
-	case !c.req.Wait:
-		return driver.Grant{}, c.abort(ctx, &driver.HeldError{Ahead: dec.ahead})
 	}
-	return driver.Grant{}, c.waitInQueue(ctx, l, dec)
+	return driver.Grant{}, c.refuse(ctx, l, dec)
+}
+
+// refuse ends the attempt of a contender that conflicts with an earlier node, or returns errRetry if one has expired.
+func (c *contender) refuse(ctx context.Context, l listing, dec decision) error {
+	next, err := c.expireMinHolds(ctx, c.dir, l)
+	switch {
+	case err != nil:
+		return err
+	case dec.mismatch != 0:
+		return c.abort(ctx, &driver.MismatchError{Have: dec.mismatch, Want: c.req.Kind})
+	case c.req.Wait:
+		return expiringIn(next, c.waitInQueue(ctx, l, dec))
+	case next == 0:
+		return c.abort(ctx, &driver.HeldError{Ahead: dec.ahead})
+	}
+
+	holder, err := c.driver.session.Get(ctx, c.dir+"/"+dec.holder.name) // precheck has not read it
+	if err != nil {
+		return err
+	}
+	return c.abort(ctx, expiringIn(next, c.heldError(l, dec, holder)))
 }
 
 // waitInQueue watches the blocker and returns the *driver.HeldError.
@@ -221,7 +237,7 @@ func (c *contender) waitInQueue(ctx context.Context, l listing, dec decision) er
 		return err
 	}
 	held := c.heldError(l, dec, holder)
-	if dec.ahead >= longQueue {
+	if dec.ahead >= longQueue && len(l.persistentMinHolds()) == 0 { // pollBlocker would not notice their expiry
 		c.blocked = &blockedState{holder: dec.holder.name, by: held.By}
 	}
 	return held
@@ -261,8 +277,8 @@ func (c *contender) precheck(ctx context.Context) error {
 	}
 
 	dec := l.decide(c.kind, nil)
-	if len(l.results) > 0 || dec.blocker == "" {
-		return nil // results and semaphores are checked from inside the queue
+	if len(l.results) > 0 || len(l.persistentMinHolds()) > 0 || dec.blocker == "" {
+		return nil // expiries and semaphores are checked from inside the queue
 	}
 
 	if err := c.driver.session.Sync(ctx, c.dir); err != nil {

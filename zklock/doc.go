@@ -21,11 +21,13 @@
 //
 // A hold is an ephemeral node. The holds of a process that died end with its session, after the session timeout,
 // whatever their TTL. A living process that does not renew a hold loses it after its TTL: the driver deletes the node.
+// A minimum hold lasts for its whole time, also if its process exits.
 //
 // # What is not guaranteed
 //
 // Curator and kazoo holders have no deadline and may go on working after their session has expired; only fencing helps.
 // A semaphore's limit binds pawl's clients; each Curator client has its own. pawl waits for kazoo's Lock, but that does
-// not see pawl or Curator unless it is configured to. A minimum hold ends early if its session does. Restoring an
-// ensemble from a backup lowers the fencing tokens, and so does turning on [Options.PeerToken].
+// not see pawl or Curator unless it is configured to. Neither deletes a long minimum hold whose process has exited:
+// they wait until a client of pawl does. Restoring an ensemble from a backup lowers the fencing tokens, and so does turning on
+// [Options.PeerToken].
 package zklock

@@ -112,7 +112,7 @@ func newDriver(root string, opts Options) (d *Driver, err error) {
 // Close ends the driver's session if nothing is held. It always returns nil.
 //
 // Close releases nothing: the connection stays open in the background until every unreleased hold and every minimum
-// hold has expired. If the process exits before that, they end with the session, after the session timeout.
+// hold has expired. If the process exits before that, its holds end with the session, after the session timeout.
 func (d *Driver) Close() error {
 	if d.life.End() {
 		d.sweeper.close()

@@ -3,6 +3,7 @@ package zklock_test
 import (
 	"errors"
 	"log/slog"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/zklock"
+	"github.com/pawl-lock/pawl/zklock/zktest"
 )
 
 // An application keeps data in nodes that have the names of a lock's directory and of its children.
@@ -101,6 +103,57 @@ func TestPersistentNodeNeverExpires(t *testing.T) {
 		if err != nil || len(r.Holds) != 1 || r.Holds[0].Remaining != want {
 			t.Errorf("got %+v, %v, want one hold with the remaining time %v", r, err, want)
 		}
+	}
+}
+
+func TestForceReleaseKeepsAPersistentNode(t *testing.T) {
+	t.Parallel()
+	conn, d := connect(t, server.Addr, time.Minute), open(t, url(server.Addr), nil)
+	for _, child := range []string{"block-0000000017", "_c_0f1e2d3c-4b5a-4678-9abc-def012345678-web-1"} {
+		name := fresh()
+		path := "/locks/" + name + "/" + child
+		makePersistent(t, conn, "/locks", "/locks/"+name, path)
+		r, err := d.Inspect(t.Context(), name)
+		if err != nil || len(r.Holds) != 1 {
+			t.Fatalf("Inspect: %+v, %v", r, err)
+		}
+
+		h := r.Holds[0].Hold
+		for _, h.Token = range []int64{h.Token, 0} {
+			wantIs(t, "a force-release of "+child, d.Release(t.Context(), h, driver.End{}), driver.ErrInvalid)
+		}
+		if err := conn.Delete(path, -1); err != nil { // as the error says
+			t.Errorf("VIOLATION: %s: %v", path, err)
+		}
+		acquire(t, d, request(driver.Exclusive, name, time.Minute))
+	}
+}
+
+// The servers delete an empty container together with its data.
+func TestDataInTheRootsParentIsKept(t *testing.T) {
+	t.Parallel()
+	s := zktest.Start(t, zktest.Config{Java: []string{"-Dznode.container.checkIntervalMs=100"}})
+	conn, d := connect(t, s.Addr, time.Minute), open(t, "zookeeper://"+s.Addr+"/org/shop/locks", nil)
+	h, _ := acquire(t, d, request(driver.Exclusive, "orders", time.Minute))
+	if _, err := conn.Set("/org/shop", []byte("settings"), -1); err != nil {
+		t.Fatal(err)
+	}
+	for _, path := range []string{"/org/shop", "/org/shop/locks/orders"} { // Curator and kazoo write to the latter.
+		if acl, _, err := conn.GetACL(path); err != nil || !slices.Equal(acl, zk.WorldACL(zk.PermAll)) {
+			t.Errorf("%s has the ACL %v, %v", path, acl, err)
+		}
+	}
+	release(t, d, h)
+	testkit.Eventually(t, "the root is deleted", func() bool { return len(childrenOf(t, conn, "/org/shop")) == 0 })
+
+	// These containers take the servers more passes than the root's parent would.
+	witness := open(t, "zookeeper://"+s.Addr+"/witness", nil)
+	h, _ = acquire(t, witness, request(driver.Permits, "a", time.Minute))
+	release(t, witness, h)
+	testkit.Eventually(t, "they are deleted", func() bool { return !slices.Contains(childrenOf(t, conn, "/"), "witness") })
+
+	if data, _, err := conn.Get("/org/shop"); string(data) != "settings" {
+		t.Errorf("VIOLATION: the root's parent has the data %q, %v", data, err)
 	}
 }
 

@@ -162,6 +162,14 @@ func (t *holdTable) expireWith(h, minHold *hold) {
 	h.replacements = minHold.nodes
 }
 
+// replacementsOf returns the nodes that an earlier Release of h may have created, or nil. A repeated one must request the
+// same, although less of the minimum hold is left.
+func (t *holdTable) replacementsOf(h *hold) []node {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return h.replacements
+}
+
 // drop forgets a hold whose nodes are gone. It returns false if it was not registered.
 func (t *holdTable) drop(h *hold) bool {
 	t.mu.Lock()
@@ -241,9 +249,7 @@ func (h *hold) nodeDeleted() {
 
 // removeNodes deletes the hold's nodes and those that may have replaced them. It returns false if there were none.
 func (h *hold) removeNodes(ctx context.Context) (existed bool, err error) {
-	h.driver.holds.mu.Lock()
-	replacements := h.replacements
-	h.driver.holds.mu.Unlock()
+	replacements := h.driver.holds.replacementsOf(h)
 	existed, err = h.driver.removeAll(ctx, h.dir, h.nodes)
 	if err != nil {
 		return false, err

@@ -22,7 +22,7 @@ func parseListing(children []string) listing {
 	l := listing{nodes: make([]node, 0, len(children))}
 	for _, name := range children {
 		switch n, ok := parseNode(name); {
-		case ok && n.window > 0:
+		case ok && n.isResult():
 			l.results = append(l.results, n)
 		case ok:
 			l.nodes = append(l.nodes, n)

@@ -1,6 +1,7 @@
 package zklock
 
 import (
+	"cmp"
 	"strconv"
 	"strings"
 	"time"
@@ -14,6 +15,12 @@ const (
 	roleMinHold = ".kept" // keeps the name held after the hold's release
 	roleOnce    = ".once" // a contender of a Once
 	roleResult  = ".done" // the persistent result of a Once; followed by its window in milliseconds
+
+	// A persistent minimum hold has one of these, followed by its window. Versions that do not know them take the first
+	// for a result, which refuses every lock until they delete it on time. They would not count a result among a
+	// semaphore's leases, so permits have the second, which they take for another client's.
+	roleLongMinHold = roleResult + "0"
+	roleLongPermit  = roleMinHold + "0"
 )
 
 // bases precede the sequence number in a node's name: those of Curator's recipes, and kazoo's own two.
@@ -46,10 +53,12 @@ type node struct {
 	name   string
 	kind   driver.Kind // never Fair: that is Exclusive here
 	seq    int32
-	id     string        // of pawl's hold, followed by roleMinHold if it has that role; "" for another client's
+	id     string        // of pawl's hold, followed by roleMinHold for any minimum hold; "" for another client's
 	kazoo  bool          // has kazoo's own base
-	window time.Duration // of a result; 0: it is none
+	window time.Duration // of a result or a persistent minimum hold; 0: it is neither
 }
+
+func (n node) isResult() bool { return n.kind == driver.Once && n.window > 0 }
 
 // parseNode parses a child's name. It returns false for one that belongs to no lock.
 func parseNode(name string) (node, bool) {
@@ -101,22 +110,53 @@ func (n *node) parseTag(tag string) {
 	if !complete || checkID(id) != nil {
 		return
 	}
-	switch window, isResult := strings.CutPrefix(role, roleResult); {
+
+	switch minHold := cmp.Or(windowAfter(roleLongMinHold, role), windowAfter(roleLongPermit, role)); {
 	case role == "", role == roleMinHold:
 		n.id = id + role
 	case role == roleOnce:
 		n.id, n.kind = id, driver.Once
-	case isResult:
-		if ms, err := strconv.ParseInt(window, 10, 64); err == nil && ms > 0 && ms <= driver.MaxTTL.Milliseconds() {
-			n.id, n.kind, n.window = id, driver.Once, time.Duration(ms)*time.Millisecond
-		}
+	case minHold > 0:
+		n.id, n.window = id+roleMinHold, minHold
+	case windowAfter(roleResult, role) > 0:
+		n.id, n.kind, n.window = id, driver.Once, windowAfter(roleResult, role)
 	}
 }
 
-// withRole returns the node that replaces n at its position in the queue.
-func (n node) withRole(role string) node {
-	n.name = tag(n.id+role) + n.name[strings.LastIndex(n.name, baseOf(n.kind)):]
+// windowAfter returns the window in a role that begins with prefix, or 0.
+func windowAfter(prefix, role string) time.Duration {
+	digits, found := strings.CutPrefix(role, prefix)
+	ms, err := strconv.ParseInt(digits, 10, 64)
+	if !found || err != nil || ms <= 0 || ms > driver.MaxTTL.Milliseconds() {
+		return 0
+	}
+	return time.Duration(ms) * time.Millisecond
+}
+
+// windowOf rounds up a duration to what a node's name can have.
+func windowOf(keep time.Duration) time.Duration {
+	return (min(keep, driver.MaxTTL) + time.Millisecond - 1).Truncate(time.Millisecond)
+}
+
+// withRole returns the node that replaces n at its position in the queue. window follows the role, unless it is 0.
+func (n node) withRole(role string, window time.Duration) node {
+	if window > 0 {
+		role += strconv.FormatInt(window.Milliseconds(), 10)
+	}
+	n.name = tag(strings.TrimSuffix(n.id, roleMinHold)+role) + n.name[strings.LastIndex(n.name, baseOf(n.kind)):]
+	n.window = window
 	return n
+}
+
+// asMinHold returns the node of a minimum hold that replaces n. It has a window only if it is persistent.
+func (n node) asMinHold(window time.Duration) node {
+	switch {
+	case window == 0:
+		return n.withRole(roleMinHold, 0)
+	case n.kind == driver.Permits:
+		return n.withRole(roleLongPermit, window)
+	}
+	return n.withRole(roleLongMinHold, window)
 }
 
 // checkID refuses an ID that cannot be part of a node's name.

@@ -21,6 +21,8 @@ func TestParse(t *testing.T) {
 		"_c_" + uuid + "-7-lease-0000000005":                  {kind: driver.Permits, seq: 5, id: uuid + ":7"},
 		"_c_" + uuid + "-7.once-lock-0000000017":              {kind: driver.Once, seq: 17, id: uuid + ":7"},
 		"_c_" + uuid + "-7.done60-lock-0000000017":            {kind: driver.Once, seq: 17, id: uuid + ":7", window: 60e6},
+		"_c_" + uuid + "-7.done060-__READ__0000000017":        {kind: driver.Read, seq: 17, id: uuid + ":7.kept", window: 60e6},
+		"_c_" + uuid + "-7.kept060-lease-0000000017":          {kind: driver.Permits, seq: 17, id: uuid + ":7.kept", window: 60e6},
 		"_c_" + uuid + "-7.done0-lock-0000000017":             {kind: driver.Exclusive, seq: 17},
 		"_c_" + uuid + "-7-future-0000000017":                 {kind: driver.Exclusive, seq: 17},
 		"_c_" + uuid + "-7.odd-lease-0000000005":              {kind: driver.Permits, seq: 5},

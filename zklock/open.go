@@ -55,8 +55,8 @@ func Open(ctx context.Context, rawURL string, opts *Options) (*Driver, error) {
 	}
 
 	d.servers = servers
-	d.session, err = session.Connect(session.Config{Servers: servers, Timeout: o.SessionTimeout, TLS: credentials.tls,
-		ACL: d.opts.ACL, OnExpired: d.onSessionExpired})
+	d.session, err = session.Connect(session.Config{Servers: servers, Root: d.root, Timeout: o.SessionTimeout,
+		TLS: credentials.tls, ACL: d.opts.ACL, OnExpired: d.onSessionExpired})
 	if err != nil {
 		return fail(err)
 	}

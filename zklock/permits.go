@@ -80,6 +80,10 @@ func (p *permits) acquire(ctx context.Context) error {
 		if err := c.checkResults(ctx, s.parent); err != nil {
 			return err
 		}
+		next, err := p.expireMinHolds(ctx, s)
+		if err != nil {
+			return err
+		}
 
 		limit, err := p.effectiveLimit(s)
 		switch {
@@ -93,12 +97,24 @@ func (p *permits) acquire(ctx context.Context) error {
 			}
 			return err
 		case !c.req.Wait:
-			return c.abort(ctx, p.heldError(ctx, s, 0))
+			return c.abort(ctx, expiringIn(next, p.heldError(ctx, s, 0)))
 		case watching:
-			return p.heldError(ctx, s, 0)
+			return expiringIn(next, p.heldError(ctx, s, 0))
 		}
 		read = p.readAndWatch
 	}
+}
+
+// expireMinHolds is contender.expireMinHolds for a semaphore. It reads the leases only if they can change the outcome.
+func (p *permits) expireMinHolds(ctx context.Context, s *semaphore) (next time.Duration, err error) {
+	c := p.contender
+	if _, err := c.expireMinHolds(ctx, c.dir, s.parent); err != nil {
+		return 0, err
+	}
+	if s.limit == c.req.Limit && s.leases.size()+c.req.Permits <= s.limit {
+		return 0, nil
+	}
+	return c.expireMinHolds(ctx, p.dir, s.leases)
 }
 
 func (p *permits) read(ctx context.Context) (*semaphore, error) {
@@ -213,6 +229,8 @@ func (p *permits) precheck(ctx context.Context) error {
 		switch {
 		case err == nil && s.leases.size()+c.req.Permits <= limit:
 			return nil
+		case len(s.leases.persistentMinHolds())+len(s.parent.persistentMinHolds()) > 0:
+			return nil // expiries are checked from inside the queue
 		case synced && err != nil:
 			return err
 		case synced:

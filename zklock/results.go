@@ -10,6 +10,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/go-zookeeper/zk"
+
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/task"
@@ -67,17 +69,21 @@ func (d *Driver) serverClock(ctx context.Context) func() time.Time {
 	}
 }
 
-// liveResult returns the result of a name unless it has expired. This machine's clock may be ahead, so serverClock
-// decides that.
+// remainingNow is remaining by this machine's clock. That may be ahead, so serverClock decides whether n has expired.
+func remainingNow(n node, stat *zk.Stat, serverClock func() time.Time) time.Duration {
+	if left := remaining(n, stat, time.Now().UnixMilli()); left > 0 {
+		return left
+	}
+	return remaining(n, stat, serverClock().UnixMilli())
+}
+
+// liveResult returns the result of a name unless it has expired.
 func (d *Driver) liveResult(ctx context.Context, name string, serverClock func() time.Time) (driver.Result, error) {
 	r, err := d.readResult(ctx, name)
 	if err != nil {
 		return driver.Result{}, err
 	}
-	left := remaining(r.node, r.Stat, time.Now().UnixMilli())
-	if left <= 0 {
-		left = remaining(r.node, r.Stat, serverClock().UnixMilli())
-	}
+	left := remainingNow(r.node, r.Stat, serverClock)
 	if left <= 0 {
 		return driver.Result{}, driver.ErrNotHeld
 	}
@@ -109,7 +115,7 @@ func (d *Driver) DeleteResult(ctx context.Context, r driver.Result) error {
 		return err
 	}
 	n, _ := parseNode(r.Version)
-	if n.window == 0 || strings.Contains(r.Version, "/") {
+	if !n.isResult() || strings.Contains(r.Version, "/") {
 		return driver.ErrNotHeld
 	}
 	ctx, cancel := d.life.WithTimeout(ctx, inspectTimeout)

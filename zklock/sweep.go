@@ -13,15 +13,16 @@ import (
 
 	"github.com/go-zookeeper/zk"
 
+	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/zklock/internal/session"
 )
 
 // indexDir is the expiry index, below the root. No lock's name is escaped to it. Servers have no TTL nodes by default,
-// so clients delete expired results, and find them here without reading the live ones:
+// so clients delete expired results and minimum holds, and find them here without reading the live ones:
 //
-//	<indexDir>/<bucket>/<name of the result's node>    data: the name of its directory
+//	<indexDir>/<bucket>/<name of the node>    data: the name of its directory
 //
 // A bucket is the Unix time at which its results have expired. It is only a hint, by the writer's clock.
 const indexDir = "%expiry"
@@ -41,8 +42,8 @@ const (
 	sweepCloseGrace = 500 * time.Millisecond // how long Close waits for a sweep, so that short-lived processes clean up
 )
 
-// sweeper deletes the expired results of all clients below the root. It runs when the driver is first used for a Once,
-// and then whenever a bucket is due.
+// sweeper deletes the expired results of all clients below the root. It runs when the driver is first used for a Once or
+// a persistent minimum hold, and then whenever a bucket is due.
 type sweeper struct {
 	driver   *Driver
 	first    sync.Once
@@ -167,22 +168,37 @@ func (s *sweeper) sweepBucket(ctx context.Context, bucket string, nowMs int64) e
 	return errors.Join(cmp.Or(errs...), err)
 }
 
-// sweepEntry deletes a result if it has expired, and then its entry. It leaves entries that it does not understand.
+// sweepEntry deletes a node if it has expired, and then its entry. It leaves entries that it does not understand.
 func (s *sweeper) sweepEntry(ctx context.Context, bucket, name string, nowMs int64) error {
 	d := s.driver
 	entry, err := d.session.Get(ctx, bucket+"/"+name)
 	if err != nil || !entry.Exists() {
 		return err
 	}
-	result, _ := parseNode(name)
+	n, _ := parseNode(name)
 	lock, ok := unescape(string(entry.Data))
-	// Result and entry were created by one transaction, so they have the same ctime.
-	if !ok || result.window == 0 || remaining(result, entry.Stat, nowMs) > 0 {
+	// Node and entry were created by one transaction, so they have the same ctime.
+	if !ok || n.window == 0 || remaining(n, entry.Stat, nowMs) > 0 {
 		return nil
 	}
-	if _, err := d.session.Delete(ctx, d.dir(lock)+"/"+name); err != nil {
+	if err := d.deleteExpired(ctx, lock, n); err != nil {
 		return err
 	}
 	_, err = d.session.Delete(ctx, bucket+"/"+name)
+	return err
+}
+
+// deleteExpired deletes the node of an entry and, if it is a permit, the others of its minimum hold.
+func (d *Driver) deleteExpired(ctx context.Context, name string, n node) error {
+	dir, nodes := d.dir(name), []node{n}
+	if n.kind == driver.Permits {
+		dir += "/" + leasesDir
+		l, err := d.syncAndList(ctx, dir)
+		if err != nil {
+			return err
+		}
+		nodes = l.nodesOf(n.id)
+	}
+	_, err := d.removeAll(ctx, dir, nodes)
 	return err
 }

@@ -119,11 +119,10 @@ func checkModes(s *sandbox) {
 // checkShortSession checks that the grace period follows the granted TTL. That of the requested one would be over at
 // once.
 func checkShortSession(s *sandbox) {
-	p := s.start("run", "--ttl", "10m", "--kill-after", "1m", "--min-hold", "1h", "--backend",
+	p := s.start("run", "--ttl", "10m", "--kill-after", "1m", "--backend",
 		strings.TrimPrefix(s.env[0], "PAWL_BACKEND=")+"?timeout=20s", "short",
 		"sh", "-c", "sleep 0.3; echo $PAWL_TTL_MS")
 	p.wantCode(0)
-	p.wantErr("--min-hold 1h may end early")
 	if ms, _ := strconv.Atoi(strings.TrimSpace(p.out.String())); ms < 1 || ms > 20_000 {
 		s.t.Errorf("PAWL_TTL_MS is %q, want the session timeout", p.out.String())
 	}

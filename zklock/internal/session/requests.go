@@ -135,10 +135,16 @@ func (s *Session) Mkdir(ctx context.Context, dir string) error {
 	return err
 }
 
-// MkdirAll creates a directory and its missing parents as containers, which the servers delete once they are empty.
-// Existing ones are left as they are and need no privileges.
+// MkdirAll creates a directory and its missing parents as containers, which the servers delete once they are empty. The
+// parents of the root are persistent, because an application may store data in them later. Existing directories are left
+// as they are and need no privileges.
 func (s *Session) MkdirAll(ctx context.Context, dir string) error {
-	err := s.Mkdir(ctx, dir)
+	var err error
+	if strings.HasPrefix(s.root, dir+"/") {
+		_, err = call(ctx, func() (string, error) { return s.conn.Create(dir, []byte{}, zk.FlagPersistent, s.acl) })
+	} else {
+		err = s.Mkdir(ctx, dir)
+	}
 	switch {
 	case err == nil, errors.Is(err, zk.ErrNodeExists):
 		return nil

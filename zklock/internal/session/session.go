@@ -29,6 +29,7 @@ import (
 // Config describes the connection of a Session.
 type Config struct {
 	Servers []string           // "host:port"
+	Root    string             // of the locks; MkdirAll creates its parents as persistent nodes
 	Timeout time.Duration      // the session timeout to request
 	TLS     func() *tls.Config // returns a new one for each connection; nil: no TLS
 	ACL     []zk.ACL           // of the nodes that the session creates
@@ -42,6 +43,7 @@ type Config struct {
 type Session struct {
 	conn      *zk.Conn
 	transport *transport
+	root      string
 	acl       []zk.ACL
 	life      *driverkit.Lifetime // ends with Close
 
@@ -52,7 +54,7 @@ type Session struct {
 
 // Connect returns a session that connects in the background.
 func Connect(config Config) (*Session, error) {
-	s := &Session{acl: config.ACL, life: driverkit.NewLifetime(context.Background())}
+	s := &Session{root: config.Root, acl: config.ACL, life: driverkit.NewLifetime(context.Background())}
 	s.watches = watches{session: s, set: map[Target]*watch{}, missing: map[string]bool{}}
 	onEvent := func(ev zk.Event) {
 		switch {
