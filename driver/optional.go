@@ -117,6 +117,10 @@ type HeldBy struct {
 	Since     time.Time     // zero: unknown
 	Remaining time.Duration // by the backend's clock; 0: unknown; negative: it never expires
 	Value     []byte        // Leader
+
+	// Foreign is set by Inspect and List if the entry has the form of neither pawl's holds nor a known library's. In a
+	// shared layout it may then be an application's data, so operators are warned before a force-release.
+	Foreign bool
 }
 
 // Incarnated is an optional interface that detects restarts. A quorum needs it: a member that restarted empty has

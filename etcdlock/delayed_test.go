@@ -35,7 +35,7 @@ func enter(t *testing.T, d *Driver, name, id string, wait bool) *contender {
 func TestDelayedRequestAcquiresNothing(t *testing.T) {
 	d := startDriver(t)
 	for _, arrived := range []bool{false, true} {
-		p := enter(t, d, "late", "a:1", false)
+		p := enter(t, d, "late", uuid+":1", false)
 		l, err := d.leases.get(t.Context(), p.req.TTL)
 		if err != nil {
 			t.Fatal(err)
@@ -55,7 +55,7 @@ func TestDelayedRequestAcquiresNothing(t *testing.T) {
 		if applies() {
 			t.Fatal("VIOLATION: a copy that arrived after Leave acquired the lock")
 		}
-		q := enter(t, d, "late", "a:2", false)
+		q := enter(t, d, "late", uuid+":2", false)
 		if _, err := q.Try(t.Context(), 1); err != nil {
 			t.Fatal(err)
 		}
@@ -71,7 +71,7 @@ func TestDelayedRequestAcquiresNothing(t *testing.T) {
 // A grant one copy of whose request is still in flight ends for good with Release and Leave.
 func TestDelayedCopyEndsWithItsHold(t *testing.T) {
 	d := startDriver(t)
-	p := enter(t, d, "copy", "a:1", false)
+	p := enter(t, d, "copy", uuid+":1", false)
 	if _, err := p.Try(t.Context(), 1); err != nil {
 		t.Fatal(err)
 	}
@@ -88,7 +88,7 @@ func TestDelayedCopyEndsWithItsHold(t *testing.T) {
 // A key under our own lease that somebody else put is no hold of ours.
 func TestForeignKeyUnderOwnLeaseIsNoHold(t *testing.T) {
 	d := startDriver(t)
-	p := enter(t, d, "adopted", "a:1", false)
+	p := enter(t, d, "adopted", uuid+":1", false)
 	l, err := d.leases.get(t.Context(), p.req.TTL)
 	if err != nil {
 		t.Fatal(err)
@@ -107,20 +107,20 @@ func TestForeignKeyUnderOwnLeaseIsNoHold(t *testing.T) {
 // nothing to the next hold, which has another key.
 func TestDelayedReleaseSparesTheNextHold(t *testing.T) {
 	d := startDriver(t)
-	p := enter(t, d, "released", "a:1", false)
+	p := enter(t, d, "released", uuid+":1", false)
 	first, err := p.Try(t.Context(), 1)
 	if err != nil {
 		t.Fatal(err)
 	}
 	key := p.key
 	p.beginEnd() // a release has begun, and its request is held up
-	if _, err := enter(t, d, "released", "a:2", false).Try(t.Context(), 1); !errors.Is(err, driver.ErrHeld) {
+	if _, err := enter(t, d, "released", uuid+":2", false).Try(t.Context(), 1); !errors.Is(err, driver.ErrHeld) {
 		t.Fatalf("%sbefore the release is settled, the next Try returns %v", testkit.ViolationIf(err == nil), err)
 	}
 	if err := d.Release(t.Context(), p.req.Hold, driver.End{}); err != nil {
 		t.Fatal(err)
 	}
-	q := enter(t, d, "released", "a:3", false)
+	q := enter(t, d, "released", uuid+":3", false)
 	g, err := q.Try(t.Context(), 1)
 	if err != nil || g.Token <= first.Token {
 		t.Fatalf("VIOLATION: after the release is settled: token %d after %d, %v", g.Token, first.Token, err)
@@ -136,7 +136,7 @@ func TestDelayedReleaseSparesTheNextHold(t *testing.T) {
 // A release with a minimum hold is applied, but its response is lost, and no retry arrives before the hold's TTL is over.
 func TestExpiryKeepsAMinimumHold(t *testing.T) {
 	d := startDriver(t)
-	p := enter(t, d, "kept", "a:1", false)
+	p := enter(t, d, "kept", uuid+":1", false)
 	if _, err := p.Try(t.Context(), 1); err != nil {
 		t.Fatal(err)
 	}
@@ -154,7 +154,7 @@ func TestExpiryKeepsAMinimumHold(t *testing.T) {
 		defer d.mu.Unlock()
 		return len(d.contenders) == 0
 	})
-	if _, err := enter(t, d, "kept", "a:2", false).Try(t.Context(), 1); !errors.Is(err, driver.ErrHeld) {
+	if _, err := enter(t, d, "kept", uuid+":2", false).Try(t.Context(), 1); !errors.Is(err, driver.ErrHeld) {
 		t.Errorf("%sduring the minimum hold, Try returns %v", testkit.ViolationIf(err == nil), err)
 	}
 }

@@ -30,7 +30,7 @@ const (
 // heldBy describes a holder or waiter. Another client's, and a minimum hold, have no token.
 func heldBy(name string, q *queue, e *entry) driver.HeldBy {
 	h := driver.HeldBy{Hold: driver.Hold{Kind: e.kind(), Name: name, ID: q.idOf(e), Token: e.token(),
-		Permits: e.permits}}
+		Permits: e.permits}, Foreign: e.isForeign()}
 	if h.ID != e.id {
 		h.Token = 0
 	}
@@ -182,7 +182,7 @@ func (d *Driver) readLocks(ctx context.Context, from, end string, byBase map[str
 		base, _ := baseOf(string(kv.Key))
 		switch e, ok := parseEntry(base, kv); {
 		case !ok, e.form == formResult: // results are not listed, and may be large
-		case e.form != formPlain || e.id != "" || plainKey(base, kv.Lease) == e.key:
+		case e.form != formPlain || e.id != "" || e.namesItsLease():
 			byBase[base] = append(byBase[base], kv)
 		}
 	}

@@ -10,8 +10,10 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 )
 
+const uuid = "11111111-2222-4333-8444-555555555555"
+
 func TestKeysAreParsed(t *testing.T) {
-	const id = "11111111-2222-4333-8444-555555555555:7"
+	const id = uuid + ":7"
 	for _, c := range []struct {
 		rest string
 		form byte
@@ -40,6 +42,8 @@ func TestKeysAreParsed(t *testing.T) {
 		{"1f/", 0, false},
 		{"/1f", 0, false},
 		{"1f/status", 0, false}, // application data
+		{"1f/year", 0, false},
+		{"1f/year:2024", 0, false},
 		{"1f/z" + id, formUnknown, true},
 		{"1f/p0." + id, formUnknown, true},
 		{"1f/p-1." + id, formUnknown, true},
@@ -58,12 +62,12 @@ func TestKeysAreParsed(t *testing.T) {
 func TestTokens(t *testing.T) {
 	kv := &mvccpb.KeyValue{Key: []byte("n/1f"), CreateRevision: 10, ModRevision: 15, Lease: 0x1f}
 	for value, want := range map[string]int64{
-		"":                                       0,
-		"a proposal":                             0,
-		`{"id":"a:1","kind":"exclusive"}`:        10 << 8,
-		`{"id":"a:1","kind":"fair","peer":true}`: 0, // only the holder knows it
-		`{"id":"a b","kind":"exclusive"}`:        0, // no ID of ours
-		`{"id":"a:1","kind":"exclusive","token":`: 0,
+		"":           0,
+		"a proposal": 0,
+		`{"id":"` + uuid + `:1","kind":"exclusive"}`:         10 << 8,
+		`{"id":"` + uuid + `:1","kind":"fair","peer":true}`:  0, // only the holder knows it
+		`{"id":"a b","kind":"exclusive"}`:                    0, // no ID of ours
+		`{"id":"` + uuid + `:1","kind":"exclusive","token":`: 0,
 	} {
 		kv.Value = []byte(value)
 		if c, ok := parseEntry("n", kv); !ok || c.token() != want {
@@ -76,10 +80,10 @@ func TestTokens(t *testing.T) {
 func FuzzBaseOf(f *testing.F) {
 	for _, s := range []string{"a/1f", "a/1f/x1:2", "a/b/1f/2e", "/", "//1f", "a/1f/p2.z", "\x00/1f", "a/1f/xid/2e",
 		"a/1/1/1"} {
-		f.Add(s, int64(0x1f), "id:1")
+		f.Add(s, int64(0x1f), uuid+":1")
 	}
 	f.Fuzz(func(t *testing.T, name string, lease int64, id string) {
-		if name == "" || lease <= 0 || !validID(id) {
+		if name == "" || lease <= 0 || !isHoldID(id) {
 			return
 		}
 		for kind := driver.Exclusive; kind <= driver.Once; kind++ {
@@ -105,10 +109,10 @@ func FuzzBaseOf(f *testing.F) {
 
 func TestDecide(t *testing.T) {
 	key := func(i int, rest string) *mvccpb.KeyValue {
-		value := fmt.Appendf(nil, `{"id":"%d","limit":3}`, i)
+		value := fmt.Appendf(nil, `{"id":"%s:%d","limit":3}`, uuid, i)
 		return &mvccpb.KeyValue{Key: []byte("n/" + rest), CreateRevision: int64(i + 1), Value: value}
 	}
-	read, write, perm := "1/r%d", "1/w%d", "1/p%d.%d"
+	read, write, perm := "1/r"+uuid+":%d", "1/w"+uuid+":%d", "1/p%d."+uuid+":%d"
 	queueOf := func(rests ...any) *queue {
 		var cs []*mvccpb.KeyValue
 		for i, r := range rests {
@@ -138,9 +142,9 @@ func TestDecide(t *testing.T) {
 		{queueOf(), driver.Exclusive, 1, true, "", 0},
 		{queueOf("1", "2"), driver.Exclusive, 1, false, "n/2", 1},
 		{queueOf("r", "r"), driver.Read, 1, true, "", 2},
-		{queueOf("r", "w", "r"), driver.Read, 1, false, "n/1/w1", 1},
-		{queueOf("r", "r"), driver.Write, 1, false, "n/1/r1", 2},
-		{queueOf("w", "r"), driver.Write, 1, false, "n/1/r1", 1},
+		{queueOf("r", "w", "r"), driver.Read, 1, false, "n/1/w" + uuid + ":1", 1},
+		{queueOf("r", "r"), driver.Write, 1, false, "n/1/r" + uuid + ":1", 2},
+		{queueOf("w", "r"), driver.Write, 1, false, "n/1/r" + uuid + ":1", 1},
 		{queueOf(1, 1), driver.Permits, 1, true, "", 2},
 		{queueOf(1, 1), driver.Permits, 2, false, "", 2},
 		{queueOf(2, 2, 1), driver.Permits, 1, false, "", 1}, // nobody passes the second, who waits

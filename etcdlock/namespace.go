@@ -1,10 +1,7 @@
 package etcdlock
 
 import (
-	"cmp"
-	"log/slog"
 	"reflect"
-	"strings"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
@@ -33,25 +30,11 @@ func namespaceOf(kv clientv3.KV) (prefix string) {
 	return prefix
 }
 
-// ignoredNamespace returns the client's namespace if the driver's keys are outside it.
+// outsideNamespace is the error for a prefix that does not begin with the client's namespace.
 //
-// The driver does not adopt it: the keys select the locks, so an upgrade would then give them two holders.
-func (d *Driver) ignoredNamespace() string {
-	if ns := namespaceOf(d.client.KV); !strings.HasPrefix(d.opts.Prefix, ns) {
-		return ns
-	}
-	return ""
-}
-
-const (
-	namespaceWarning = "the client has a namespace, and pawl's keys are outside it: " +
-		"a concurrency.Mutex on this client and pawl can hold the same name at once"
-	namespaceRemedy = "begin Options.Prefix with the namespace, in all processes together"
-)
-
-func (d *Driver) warnAboutNamespace() {
-	if ns := d.ignoredNamespace(); ns != "" {
-		cmp.Or(d.opts.Logger, slog.Default()).Warn("etcdlock: "+namespaceWarning+": "+namespaceRemedy,
-			"namespace", ns, "prefix", d.opts.Prefix)
-	}
+// The driver does not adopt the namespace: the keys select the locks, so an upgrade would then give them two holders.
+func outsideNamespace(namespace string) error {
+	return invalid("the client has the namespace %q, and the locks would be outside it, where all namespaces share them: "+
+		"begin Options.Prefix with the namespace, in all processes together. To keep the locks and results that are in "+
+		"use, call Open or pass a client without a namespace", namespace)
 }

@@ -128,9 +128,9 @@ func (d *Driver) DeleteResult(ctx context.Context, r driver.Result) error {
 }
 
 // revokeLeaseOf revokes the lease of a result that is gone. In every stored format that lease has no other key. It keeps
-// the lease of an application's key that passes for a result, since a revocation deletes all keys of a lease.
+// a lease that somebody else has attached the result to, since a revocation deletes all keys of a lease.
 func (d *Driver) revokeLeaseOf(ctx context.Context, result *entry) {
-	if result.isOwnResult() {
+	if result.namesItsLease() {
 		d.revokeUnused(ctx, &lease{id: result.leaseID, ttl: time.Hour}) // The TTL only limits the retries.
 	}
 }

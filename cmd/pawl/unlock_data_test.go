@@ -103,21 +103,32 @@ func TestUnlockWarnsOfDataOnEtcd(t *testing.T) {
 	}
 	s := onURL(t, "etcd://"+addr+"/app")
 
-	for _, write := range []string{
-		grantLease + `"$@" put --lease "$lease" app/x/17 10.0.0.7:8080`,
-		`"$@" put app/x/17/owner alice`,
-		`"$@" put app/x/17 '{"id":"17","label":"rush"}'`,
-		grantLease + `"$@" put --lease "$lease" app/x/42/owner alice`,
-		grantLease + `"$@" put --lease "$lease" app/x/42/running true`,
-		grantLease + `"$@" put --lease "$lease" "app/x/$lease/leader" web-1`,
-		grantLease + `"$@" put --lease "$lease" app/x/17 '{"id":"17","label":"rush"}'`,
+	run := func(script string) {
+		s.startCommand(exec.Command("sh", "-ec", grantLease+script, "sh", etcdctl, "--endpoints", addr)).wantCode(0)
+	}
+
+	for write, isForeign := range map[string]bool{
+		`"$@" put --lease "$lease" "app/x/$lease/leader" web-1`:  true,
+		`"$@" put --lease "$lease" "app/x/$lease" 10.0.0.7:8080`: true,  // a registration, or a concurrency.Election
+		`"$@" put --lease "$lease" "app/x/$lease" ''`:            false, // a concurrency.Mutex
 	} {
-		s.startCommand(exec.Command("sh", "-ec", write, "sh", etcdctl, "--endpoints", addr)).wantCode(0)
-		s.wantDataWarning(true)
+		run(write)
+		s.wantDataWarning(isForeign)
 
 		s.runProposedUnlock()
 		s.expect(1, "", "inspect", "x")
 	}
+
+	run(`"$@" put --lease "$lease" app/x/42/owner alice; "$@" put app/x/17/year 2026`)
+	s.expect(1, "is free", "unlock", "x")
+	s.expect(1, "has no result", "delete-result", "x")
+
+	run(`"$@" put --lease "$lease" app/x/17 '{"id":"17","label":"rush"}'`)
+	terminal := s.on("pawl", "unlock", "x")
+	terminal.await("[y/N]")
+	terminal.keys("y\n")
+	terminal.await("etcdctl del")
+	run(`test "$("$@" get --prefix --keys-only app/x/ | grep -c .)" = 3`)
 }
 
 func TestUnlockWarnsOfDataOnZooKeeper(t *testing.T) {
@@ -252,7 +263,7 @@ func TestTopWarnsOfDataOnEtcd(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := onURL(t, "etcd://"+addr+"/app")
-	const write = grantLease + `"$@" put --lease "$lease" app/jobs/42/owner alice`
+	const write = grantLease + `"$@" put --lease "$lease" "app/jobs/$lease/owner" alice`
 	s.startCommand(exec.Command("sh", "-ec", write, "sh", etcdctl, "--endpoints", addr)).wantCode(0)
 
 	c := s.on("pawl", "top")

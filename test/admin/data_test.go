@@ -1,6 +1,7 @@
 package page
 
 import (
+	"fmt"
 	"html"
 	"net/http"
 	"net/http/httptest"
@@ -43,23 +44,25 @@ func withLeasedKey(t *testing.T) driver.Driver {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := client.Put(t.Context(), "app/stock/42/owner", "alice", clientv3.WithLease(lease.ID)); err != nil {
+	key := fmt.Sprintf("app/stock/%x/owner", lease.ID)
+	if _, err := client.Put(t.Context(), key, "alice", clientv3.WithLease(lease.ID)); err != nil {
 		t.Fatal(err)
 	}
 	return etcdlock.New(client, &etcdlock.Options{Prefix: "app/"})
 }
 
-// withPersistentNode returns a driver for a ZooKeeper of its own, which has an application's node below "stock".
-func withPersistentNode(t *testing.T) driver.Driver {
+// withEphemeralNode returns a driver for a ZooKeeper of its own, which has an application's node below "stock".
+func withEphemeralNode(t *testing.T) driver.Driver {
 	addr := zktest.Start(t, zktest.Config{}).Addr
 	conn, _, err := zk.Connect([]string{addr}, time.Minute, zk.WithLogInfo(false))
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer conn.Close()
+	t.Cleanup(conn.Close)
 
-	for _, path := range []string{"/app", "/app/stock", "/app/stock/block-0000000001"} {
-		if _, err := conn.Create(path, []byte("100"), zk.FlagPersistent, zk.WorldACL(zk.PermAll)); err != nil {
+	for i, path := range []string{"/app", "/app/stock", "/app/stock/block-0000000001"} {
+		mode := []int32{zk.FlagPersistent, zk.FlagPersistent, zk.FlagEphemeral}[i]
+		if _, err := conn.Create(path, []byte("100"), mode, zk.WorldACL(zk.PermAll)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -75,7 +78,7 @@ func TestForceReleaseWarnsOfData(t *testing.T) {
 	t.Parallel()
 	t.Run("redis", func(t *testing.T) { checkDataWarning(t, withCounter(t)) })
 	t.Run("etcd", func(t *testing.T) { checkDataWarning(t, withLeasedKey(t)) })
-	t.Run("zookeeper", func(t *testing.T) { checkDataWarning(t, withPersistentNode(t)) })
+	t.Run("zookeeper", func(t *testing.T) { checkDataWarning(t, withEphemeralNode(t)) })
 	t.Run("redlock", func(t *testing.T) {
 		members := []driver.Driver{withCounter(t), withCounter(t), withCounter(t)}
 		checkDataWarning(t, redlock.New(members, &redlock.Options{Durable: true})) // New members then vote at once.

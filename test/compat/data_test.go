@@ -12,7 +12,6 @@ import (
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/etcdlock"
 	"github.com/pawl-lock/pawl/etcdlock/etcdtest"
-	"github.com/pawl-lock/pawl/internal/command/watch"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/zklock/zktest"
 )
@@ -79,11 +78,8 @@ func wantNoDataWarning(t *testing.T, what string, info pawl.Info) {
 	if info.Result == nil && len(info.Holders) == 0 {
 		t.Errorf("%s: the name is free", what)
 	}
-	if info.Result != nil && watch.ResultMayBeData(*info.Result) {
-		t.Errorf("%s: a warning for the result %+v", what, *info.Result)
-	}
 	for _, h := range info.Holders {
-		if watch.MayBeData(h) {
+		if h.Foreign {
 			t.Errorf("%s: a warning for the hold %#v", what, h)
 		}
 	}

@@ -61,6 +61,9 @@ func raisedToken(p pair) {
 
 func minimumHold(p pair) {
 	p.first.unlock(p.first.do(request{Op: "lock", Kind: "mutex", Name: p.name, Wait: timeout, MinHold: longTTL}))
+	if p.layout.driver == "zookeeper" && p.second.tree == p.old {
+		return // It gets ErrMismatch: see TestLongMinimumHoldOnZooKeeper.
+	}
 	p.second.refused("mutex", p.name)
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/etcdlock/etcdtest"
 	"github.com/pawl-lock/pawl/etcdlock/internal/suite"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
@@ -59,7 +60,7 @@ func TestHandoverBehindTheGRPCProxy(t *testing.T) {
 	}
 	for i := range n {
 		changed[i] = make(chan struct{}, 100)
-		r := driver.Request{Hold: driver.Hold{Kind: driver.Exclusive, Name: fmt.Sprint("lock", i), ID: fmt.Sprint("a:", i),
+		r := driver.Request{Hold: driver.Hold{Kind: driver.Exclusive, Name: fmt.Sprint("lock", i), ID: driverkit.NewResultID(),
 			Permits: 1, TTL: 5 * time.Minute}, Wait: true, Notify: func(driver.Signal) {}}
 		holds[i] = r.Hold
 		p, err := holder.Enter(t.Context(), r)

@@ -2,10 +2,14 @@
 package input
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
 	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.etcd.io/etcd/client/v3/concurrency"
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/etcdlock/etcdtest"
@@ -50,10 +54,9 @@ func TestKeyOfAnApplicationIsKept(t *testing.T) {
 	t.Parallel()
 	c := etcdtest.Start(t, etcdtest.Options{})
 	raw, d := c.Client(), suite.Open(t, "etcd://"+c.Members[0].Addr, nil)
-	for key, value := range map[string]string{"orders/17": "precious", "stuck/17": ""} {
-		if _, err := raw.Put(t.Context(), key, value); err != nil {
-			t.Fatal(err)
-		}
+	lease, err := raw.Grant(t.Context(), 600)
+	if err != nil {
+		t.Fatal(err)
 	}
 	forceRelease := func(name string, end driver.End) error {
 		r, err := d.Inspect(t.Context(), name)
@@ -62,13 +65,34 @@ func TestKeyOfAnApplicationIsKept(t *testing.T) {
 		}
 		return d.Release(t.Context(), r.Holds[0].Hold, end)
 	}
-	says(t, forceRelease("orders", driver.End{}), "orders/17", "etcdctl del")
-	says(t, forceRelease("orders", driver.End{Keep: time.Second}), "orders/17", "etcdctl del")
-	got, err := raw.Get(t.Context(), "orders/17")
-	if err != nil || len(got.Kvs) != 1 || string(got.Kvs[0].Value) != "precious" || got.Kvs[0].Lease != 0 {
-		t.Errorf("VIOLATION: the application's key is now %v, %v", got, err)
+
+	for _, value := range []string{"precious", "", `{"id":"17"}`} {
+		for _, id := range []clientv3.LeaseID{clientv3.NoLease, lease.ID} {
+			if _, err := raw.Put(t.Context(), "orders/17", value, clientv3.WithLease(id)); err != nil {
+				t.Fatal(err)
+			}
+			says(t, forceRelease("orders", driver.End{Keep: time.Second}), "orders/17", "etcdctl del")
+			says(t, forceRelease("orders", driver.End{}), "orders/17", "etcdctl del")
+			got, err := raw.Get(t.Context(), "orders/17")
+			if err != nil || len(got.Kvs) != 1 || string(got.Kvs[0].Value) != value || got.Kvs[0].Lease != int64(id) {
+				t.Errorf("VIOLATION: the application's key is now %v, %v", got, err)
+			}
+		}
 	}
-	if err := forceRelease("stuck", driver.End{}); err != nil {
-		t.Errorf("a key without a lease and without data: %v", err)
+
+	session, err := concurrency.NewSession(raw)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer session.Close()
+	err = errors.Join(concurrency.NewMutex(session, "mutex").Lock(t.Context()),
+		concurrency.NewElection(session, "election").Campaign(t.Context(), "web-1"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range []string{"mutex", "election"} {
+		if err := forceRelease(name, driver.End{}); err != nil {
+			t.Errorf("a force-release of concurrency's %s: %v", name, err)
+		}
 	}
 }

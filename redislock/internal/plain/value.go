@@ -88,6 +88,7 @@ func (d *Driver) Inspect(ctx context.Context, name string) (driver.Record, error
 	if keptValue.MatchString(msg.At(0).String()) { // Its ID is like that of any other string.
 		held.Who.Label = "a minimum hold"
 	}
+	held.Foreign = strings.HasPrefix(held.ID, valueForeign) && held.Who.Label == ""
 	out.Holds = append(out.Holds, held)
 	return out, nil
 }

@@ -112,21 +112,26 @@ func inPod() bool { return os.Getenv("KUBERNETES_SERVICE_HOST") != "" }
 
 // selectCluster applies the URL's parameters kubeconfig and context, and its namespace. Each may be empty.
 //
-// In a pod, kubectl replaces a namespace that the context omits with POD_NAMESPACE or that of the service account. pawl
-// only warns of that, because the namespace selects the locks: with another rule, an upgrade would give them two holders.
+// A context without a namespace means "default", while a pod without a kubeconfig uses its own. So in a pod such a context
+// is refused. The namespace selects the locks: with another rule, an upgrade would give them two holders. For the same
+// reason pawl ignores POD_NAMESPACE, which kubectl reads.
 func selectCluster(file, name, namespace string) (*Cluster, error) {
 	context, err := loadKubeconfig(file, name)
 	if err != nil {
 		return nil, err
 	}
-	var podNamespace, kubectlNamespace string
+	var podNamespace string
 	if inPod() {
 		text, _ := os.ReadFile(namespaceFile) // kubelock.InCluster reports the error if the file is needed.
 		podNamespace = strings.TrimSpace(string(text))
 	}
-	if podNamespace != "" && (context == nil || !context.HasNamespace) {
-		kubectlNamespace = cmp.Or(os.Getenv("POD_NAMESPACE"), podNamespace)
+	unnamed := namespace == "" && context != nil && !context.HasNamespace
+	if unnamed && podNamespace != "" && podNamespace != context.Namespace {
+		return nil, &URLError{fmt.Sprintf("the kubeconfig's context names no namespace, so this pod would have other locks "+
+			"than one without a kubeconfig: write kubernetes://%s for the context's default, or kubernetes://%s for the "+
+			"pod's own namespace", context.Namespace, podNamespace)}
 	}
+
 	c := &Cluster{context: context}
 	if context == nil {
 		c.namespace = cmp.Or(namespace, podNamespace)
@@ -139,11 +144,6 @@ func selectCluster(file, name, namespace string) (*Cluster, error) {
 	if context == nil && len(kubeconfigFiles(file)) > 0 {
 		c.Warnings = append(c.Warnings, "the kubeconfig selects no cluster: locking in the pod's own cluster, with its "+
 			"service account")
-	}
-	if namespace == "" && kubectlNamespace != "" && kubectlNamespace != c.namespace {
-		c.Warnings = append(c.Warnings, fmt.Sprintf("locking in the namespace %q, while kubectl would use %q here. "+
-			"Locks in different namespaces do not exclude each other: write kubernetes://%[1]s to keep this one",
-			c.namespace, kubectlNamespace))
 	}
 	return c, nil
 }

@@ -30,12 +30,11 @@ func TestNamespaceInAPod(t *testing.T) {
 	without := writeFile(t, kubeconfigWith("https://127.0.0.1:1", "", ""))
 	explicit := writeFile(t, kubeconfigWith("https://127.0.0.1:1", ", namespace: default", ""))
 	for _, c := range []struct{ file, variable, inURL, want, warning string }{
-		{without, "", "", "default", `"default", while kubectl would use "pod"`},
-		{without, "env", "", "default", `"default", while kubectl would use "env"`},
 		{without, "", "default", "default", ""},
+		{without, "", "pod", "pod", ""},
 		{explicit, "env", "", "default", ""},
 		{"", "", "", "pod", ""},
-		{"", "env", "", "pod", `"pod", while kubectl would use "env"`},
+		{"", "env", "", "pod", ""},
 		{writeFile(t, ""), "", "", "pod", "selects no cluster"},
 	} {
 		t.Setenv("POD_NAMESPACE", c.variable)
@@ -50,11 +49,33 @@ func TestNamespaceInAPod(t *testing.T) {
 			t.Errorf("%+v: the warnings are %q", c, said)
 		}
 	}
+
+	// A pod without the kubeconfig would lock in "pod".
+	_, err := selectCluster(without, "", "")
+	if refusal, ok := errors.AsType[*URLError](err); !ok || !strings.Contains(refusal.Text, "kubernetes://default") ||
+		!strings.Contains(refusal.Text, "kubernetes://pod") {
+		t.Errorf("VIOLATION: a context without a namespace: got %v, want a refusal with both URLs", err)
+	}
+
 	for file, name := range map[string]string{writeFile(t, ""): "production", without + ".missing": ""} {
 		if got, err := selectCluster(file, name, ""); err == nil {
 			t.Errorf("VIOLATION: a context or a file that is missing selects %s", got.Description)
 		}
 	}
+
+	wantDefault := func(where string) {
+		if got, err := selectCluster(without, "", ""); err != nil || got.namespace != "default" {
+			t.Errorf("a context without a namespace, %s: %+v, %v", where, got, err)
+		}
+	}
+	t.Setenv("KUBERNETES_SERVICE_HOST", "")
+	wantDefault("outside a pod")
+	t.Setenv("KUBERNETES_SERVICE_HOST", "127.0.0.1")
+	t.Setenv("POD_NAMESPACE", "env")
+	namespaceFile = writeFile(t, "default\n")
+	wantDefault("in a pod of that namespace")
+	namespaceFile += ".missing"
+	wantDefault("in a pod without a service account")
 }
 
 func TestCredentialPluginHasItsOwnTimeout(t *testing.T) {

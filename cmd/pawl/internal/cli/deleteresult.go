@@ -121,9 +121,6 @@ func confirmDeletion(t target, i pawl.Info, in io.Reader, out io.Writer) error {
 	}
 
 	show(out, i, t.String())
-	if watch.ResultMayBeData(*i.Result) {
-		fmt.Fprintf(out, "\n%s", watch.ResultDataWarning)
-	}
 	if !confirm(in, out, "The next caller will run the function again. Delete the result?") {
 		return &failure{code: exitConflict, text: fmt.Sprintf("%q: not deleted", i.Name)}
 	}
@@ -143,9 +140,6 @@ func proposeDeletion(t target, i pawl.Info, code int) *failure {
 		flags += " --tick"
 	}
 
-	if watch.ResultMayBeData(*i.Result) {
-		purpose = watch.ResultDataWarning + " " + purpose
-	}
 	return &failure{code: code,
 		text: fmt.Sprintf("%q is %s. %s, run%s:", i.Name, what, purpose, passwordNote(t)),
 		hint: fmt.Sprintf("  pawl delete-result %s %s %s", t.flags(), flags, nameOperand(i.Name))}

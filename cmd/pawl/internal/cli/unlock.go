@@ -104,7 +104,7 @@ func chooseHold(t target, i pawl.Info, token string, in io.Reader, out io.Writer
 	}
 
 	show(out, i, t.String())
-	if watch.MayBeData(h) {
+	if h.Foreign {
 		fmt.Fprintf(out, "\n%s", watch.DataWarning)
 	}
 	if !confirm(in, out, "If the holder is alive, the next one will work beside it. Force-release?") {
@@ -128,7 +128,7 @@ func noSuchToken(t target, i pawl.Info, token string) *failure {
 
 // dataWarning returns a sentence and a space if h may be an application's data, and otherwise "".
 func dataWarning(h pawl.Holder) string {
-	if watch.MayBeData(h) {
+	if h.Foreign {
 		return watch.DataWarning + " "
 	}
 	return ""

@@ -248,7 +248,7 @@ func (t *top) footer(s *screen) {
 		s.add(bold, "Force-release %s?", console.Fit(t.name, max(1, s.width-15)))
 		s.add("", "Held by %s for %s", console.Fit(watch.Who(h.Holder)+" "+watch.Where(h.Holder), max(1, s.width-20)),
 			watch.Short(t.view.At.Sub(h.Since)))
-		if watch.MayBeData(h.Holder) {
+		if h.Foreign {
 			s.wrap(red, "", watch.DataWarning)
 		}
 		s.wrap(yellow, "", "If the holder is alive, the next one will work beside it.")
