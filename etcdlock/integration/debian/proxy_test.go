@@ -70,7 +70,7 @@ func TestHandoverBehindTheGRPCProxy(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		r.ID, r.Notify = fmt.Sprint("b:", i), func(driver.Signal) { changed[i] <- struct{}{} }
+		r.ID, r.Notify = driverkit.NewResultID(), func(driver.Signal) { changed[i] <- struct{}{} }
 		if waiters[i], err = d.Enter(t.Context(), r); err != nil {
 			t.Fatal(err)
 		}

@@ -156,8 +156,9 @@ func TestLongSharedQueue(t *testing.T) {
 	}
 	const n = 300
 	task.Each(make([]int, n), 8, func(i, _ int) {
+		id := newRequest(driver.Permits, "pool", time.Hour).ID
 		_, err := raw.Txn(t.Context()).Then(
-			clientv3.OpPut(fmt.Sprintf("pool/%x/p1.a:%d", i+1, i), fmt.Sprintf(`{"id":"a:%d","limit":%d}`, i, n+1),
+			clientv3.OpPut(fmt.Sprintf("pool/%x/p1.%s", i+1, id), fmt.Sprintf(`{"id":%q,"limit":%d}`, id, n+1),
 				clientv3.WithLease(l.ID)),
 			clientv3.OpPut(fmt.Sprintf("pool/%x/nested/1f", i+1), "")).Commit()
 		if err != nil {

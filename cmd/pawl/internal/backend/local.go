@@ -26,7 +26,7 @@ func Local() (URL, error) {
 	}
 	where, err := path()
 	if err != nil {
-		return URL{}, fmt.Errorf("%w; or choose a backend with --backend or PAWL_BACKEND", err)
+		return URL{}, fmt.Errorf("%w (--backend or PAWL_BACKEND selects another backend)", err)
 	}
 	return URL{Text: pathURL(kind, where).String(), Kind: kind}, nil
 }
