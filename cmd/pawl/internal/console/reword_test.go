@@ -19,6 +19,7 @@ var goTerms = regexp.MustCompile(`\b[A-Za-z]\w*\.[A-Z][a-z]|\b[A-Z][a-z]+[A-Z][a
 
 // otherNames are not those of Go.
 var otherNames = regexp.MustCompile(`ZooKeeper|PgBouncer|ShedLock|TryLock|LeaseDuration|ClientRead|s3:\w+|kms:\w+|` +
+	`PrivateTmp|StateDirectory|` +
 	`IfAvailable|ExecCredential|CronJob|PowerShell|America/New_York`)
 
 // literals returns the texts in the source of the command and of the parts of pawl that it links, with their positions.
