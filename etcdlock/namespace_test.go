@@ -43,7 +43,8 @@ func TestClientWithANamespace(t *testing.T) {
 		_, inspectErr := locks.Inspect(t.Context(), "job")
 		for _, err := range []error{lockErr, onceErr, inspectErr} {
 			if !errors.Is(err, pawl.ErrInvalid) || !strings.Contains(err.Error(), `"org/team/"`) {
-				t.Errorf("%sprefix %q: got %v, want a refusal that names the namespace", testkit.ViolationIf(err == nil), prefix, err)
+				t.Errorf("%sprefix %q: got %v, want a refusal that names the namespace",
+					testkit.ViolationIf(err == nil), prefix, err)
 			}
 		}
 		if found := d.Examine(t.Context(), time.Minute); len(found) != 1 || found[0].Level != driver.Failure {
