@@ -18,8 +18,12 @@ import (
 // The ACLs in the package documentation are enough, and nothing in them is too much.
 func TestDocumentedACL(t *testing.T) {
 	t.Parallel()
-	for _, redisson := range []bool{false, true} {
+	for _, c := range []struct{ redisson, evicts bool }{{false, false}, {true, false}, {false, true}, {true, true}} {
 		s, raw := start(t)
+		redisson := c.redisson
+		if c.evicts {
+			locktest.MakeCache(s, "volatile-lru")
+		}
 		acl, query := redistest.DocumentedACL(t, "doc.go"), ""
 		needed := acl
 		if redisson {
@@ -47,7 +51,7 @@ func TestDocumentedACL(t *testing.T) {
 		}
 		d.Close()
 		// All of them are used; some only when something has expired, nobody waits any more, or now and then.
-		rare := []string{"zremrangebyscore", "pubsub|numsub", "info"} // commands leaves INFO out
+		rare := []string{"zremrangebyscore", "pubsub|numsub", "info", "wait", "persist"} // commands leaves INFO out
 		stats := commands(t, text(t, raw, "INFO", "commandstats"))
 		for _, rule := range needed {
 			if c, ok := strings.CutPrefix(rule, "+"); ok && stats[c] == 0 && !slices.Contains(rare, c) {

@@ -8,12 +8,11 @@ import (
 	"github.com/pawl-lock/pawl/driver/clienttest"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/redislock/internal/locktest"
-	"github.com/pawl-lock/pawl/redislock/redistest"
 )
 
 func TestClient(t *testing.T) {
 	t.Parallel()
-	s := redistest.Start(t)
+	s := locktest.Durable(t)
 	clienttest.Run(t, clienttest.Harness{
 		Open:  func(t testing.TB) driver.Driver { return locktest.Open(t, s.URL, nil) },
 		Kinds: testkit.AllKinds,

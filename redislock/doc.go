@@ -13,6 +13,10 @@
 //
 //   - A lock has one holder as long as the server keeps its data and its clock, and every holder stops at its lease
 //     deadline.
+//   - Holds and results outlast eviction under a volatile-* policy. Where the server may evict a result, a Once is
+//     refused: see Options.AllowRepeats.
+//   - A replica confirms each grant: see Options.Replicas. After a restart that a running client finds to have lost
+//     data, nothing is granted for a TTL, and 30 s at most.
 //   - Fencing tokens rise. The first of a grant is above the last one of the name, and not below the server's clock in
 //     microseconds. So they rise across release, expiry, force-release and FLUSHALL, and for a day across a clock that
 //     is set back. Options.Fenced is the exception: its tokens are Redisson's counter, which starts again at 1 if the
@@ -33,8 +37,7 @@
 // # Non-guarantees
 //
 //   - A server that loses writes (a crash without appendfsync always, a failover to a replica that lags, FLUSHALL,
-//     eviction) may grant a name to two holders. Check the fencing token at the resource. maxmemory-policy must be
-//     noeviction.
+//     eviction under an allkeys-* policy) may grant a name to two holders. Check the fencing token at the resource.
 //   - After a manual SENTINEL FAILOVER, two primaries grant locks for some seconds. docs/redis.md has a safe procedure,
 //     and the options with which a client leaves a silent Sentinel.
 //   - A server clock that jumps ahead ends holds early. A failover to a server whose clock is behind may repeat tokens.
@@ -66,16 +69,15 @@
 // This ACL is enough for every kind of lock. With Options.Prefix, allow its keys instead of ~pawl:*.
 //
 //	ACL SETUSER pawl on >… ~pawl:* resetchannels &pawl:* -@all +hello +ping +evalsha +eval +get +set +scan +subscribe
-//	  +time +info +exists +type +del +pexpire +pttl +publish +pubsub|numsub +hset +hget +hmget +hdel +hlen +hkeys
-//	  +hexists +hgetall +hincrby +zadd +zrem +zscore +zrank +zrange +zcard +zrangebyscore +zremrangebyscore
+//	  +time +info +exists +type +del +pexpire +pttl +publish +pubsub|numsub +wait +hset +hget +hmget +hdel +hlen
+//	  +hkeys +hexists +hgetall +hincrby +zadd +zrem +zscore +zrank +zrange +zcard +zrangebyscore +zremrangebyscore
 //
 // And besides:
 //
 //	behind Sentinels        +role
 //	in a cluster            +asking +cluster|slots +cluster|shards +command +readonly
-//	with Options.Replicas   +wait
 //	in database 1 and on    +select
-//	for NewRedisson         ~* &redisson_* +incr +incrby +decrby +lindex +llen +lpop +lpos +lrange +lrem +rpush +zcount
+//	for NewRedisson         ~* &redisson_* +incr +incrby +decrby +lindex +llen +lpop +lpos +lrange +lrem +rpush +zcount +persist
 //	NewRedisson with shards +spublish +ssubscribe +pubsub|shardnumsub
 //
 // Without pub/sub, the commands with "subscribe" and "publish" and the channels can be left out: waiters then poll, and

@@ -125,17 +125,17 @@ func TestExamineAdvisesReplicasWhereTheyHelp(t *testing.T) {
 	wantRemedy := func(d driver.Examiner, advice string) {
 		t.Helper()
 		f := finding(t, d, "replicas")
-		fencing, option, _ := strings.Cut(f.Remedy, "; ")
-		if f.Level != driver.Warning || !strings.Contains(fencing, "fencing") ||
-			!strings.Contains(option, advice) || advice == "" && option != "" {
-			t.Errorf("got %+v, want a warning that advises %q", f, advice)
+		warns := f.Level == driver.Warning && strings.Contains(f.Remedy, "fencing") && strings.Contains(f.Remedy, advice)
+		if advice == "" && f.Level != driver.Fine || advice != "" && !warns {
+			t.Errorf("got %+v, want the advice %q", f, advice)
 		}
 	}
 	addReplica(1)
-	wantRemedy(locktest.Open(t, s.URL, nil), "add a second replica, and set Options.Replicas to 1")
+	wantRemedy(locktest.Open(t, s.URL, nil), "add a second replica")
 	addReplica(2)
-	wantRemedy(locktest.Open(t, s.URL, nil), "this rarer, set Options.Replicas to 1")
+	wantRemedy(locktest.Open(t, s.URL, nil), "")
 	wantRemedy(locktest.Open(t, s.URL+"?replicas=1", nil), "")
+	wantRemedy(locktest.Open(t, s.URL+"?replicas=0", nil), "do not turn confirmation off")
 	keys, err := plain.Open(t.Context(), s.URL, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -144,6 +144,7 @@ func TestExamineAdvisesReplicasWhereTheyHelp(t *testing.T) {
 	wantRemedy(keys, "")
 
 	s.Do("ACL", "SETUSER", "default", "-wait")
+	wantRemedy(locktest.Open(t, s.URL, nil), "let the user run WAIT")
 	if f := finding(t, locktest.Open(t, s.URL+"?replicas=1", nil), "writes"); f.Level != driver.Failure ||
 		!strings.Contains(f.Remedy, "WAIT") {
 		t.Errorf("without the privilege for WAIT: %+v", f)

@@ -129,15 +129,6 @@ func TestLockOnTheWire(t *testing.T) {
 		t.Errorf("keys %q are left", keys)
 	}
 
-	// A field that somebody added goes with the lock.
-	a = newContender(t, d, driver.Exclusive, "orders").acquireEventually()
-	do(t, raw, "HSET", "orders", "extra", "1")
-	a.release()
-	expectMessage(t, messages, "0")
-	if keys := foreignKeys(t, raw); len(keys) > 0 {
-		t.Errorf("keys %q are left", keys)
-	}
-
 	java.mustLock("orders")
 	java.mustLock("orders") // twice
 	b := newContender(t, d, driver.Exclusive, "orders")

@@ -25,7 +25,7 @@
 //
 //   - Strict order. Waiters are normally served in order of arrival, but each member has its own queue. Fair and Leader
 //     are [errors.ErrUnsupported].
-//   - Exclusion after a member loses a hold without restarting (a deleted or evicted key, a failover to a replica). A
+//   - Exclusion after a member loses a hold without restarting (a deleted key, a failover to a replica). A
 //     resource that checks tokens (package fence) is still safe.
 //   - A Once result or minimum hold that is longer than MaxTTL, if members restart empty meanwhile and fewer than a
 //     majority still have it. One restart is enough if only a bare majority stored it.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/ballot"
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/task"
 )
@@ -100,7 +101,7 @@ func New(members []driver.Driver, opts *Options) *Driver {
 	d := &Driver{majority: len(members)/2 + 1, claims: map[string]*claim{}}
 	d.opts = *cmp.Or(opts, &Options{})
 	d.opts.MaxTTL = cmp.Or(d.opts.MaxTTL, DefaultMaxTTL)
-	d.base, d.cancel = context.WithCancel(context.Background())
+	d.base, d.cancel = context.WithCancel(ballot.ForQuorum(context.Background()))
 	d.life = driverkit.NewLifetime(d.base)
 	d.run = task.NewWorkers(&d.tasks, workerIdleTimeout, d.life.Done()).Go
 	d.life.ConfigErr = cmp.Or(checkMembers(members), d.opts.check())

@@ -55,8 +55,12 @@ var doctorCases = []doctorCase{
 		return redistest.Start(t, "--save", "3600 1", "--appendonly", "no").URL
 	},
 		want: map[string]string{"persistence": "warning"}},
-	{name: "redis that evicts", start: func(t *testing.T) string {
+	{name: "redis that evicts keys with a TTL", start: func(t *testing.T) string {
 		return redistest.Start(t, append([]string{"--maxmemory", "100mb", "--maxmemory-policy", "volatile-lru"},
+			onDisk...)...).URL
+	}},
+	{name: "redis that evicts any key", start: func(t *testing.T) string {
+		return redistest.Start(t, append([]string{"--maxmemory", "100mb", "--maxmemory-policy", "allkeys-lru"},
 			onDisk...)...).URL
 	}, want: map[string]string{"eviction": "failure"}},
 	{name: "redis replica", start: func(t *testing.T) string { _, replica := replicated(t); return replica.URL },

@@ -23,7 +23,7 @@ func TestReplicasInTheURL(t *testing.T) {
 	ticket := s.expect(0, "", "acquire", "--ttl", "1m", "x")
 	s.expect(0, "", "release", "--backend", primary.URL, ticket)
 
-	s.expect(64, "no parameter replicas", "run", "--backend", confirmed+"&layout=plain", "x", "true")
+	s.expect(0, "", "run", "--backend", confirmed+"&layout=plain", "x", "true")
 	quorum := "redlock://" + strings.Join([]string{closedAddr(t), closedAddr(t), closedAddr(t)}, ",")
 	s.expect(64, "no parameter replicas", "run", "--backend", quorum+"?replicas=1", "x", "true")
 

@@ -64,7 +64,7 @@ func TestConformanceWithAPoolOfOne(t *testing.T) {
 
 func TestClient(t *testing.T) {
 	t.Parallel()
-	s := redistest.Start(t)
+	s := locktest.Durable(t)
 	clienttest.Run(t, clienttest.Harness{
 		Open:  func(t testing.TB) driver.Driver { return connected(t, over(t, single(t, s, redis.Options{}), nil)) },
 		Kinds: testkit.AllKinds,

@@ -114,7 +114,7 @@ func TestExamineAgreesOverAllClients(t *testing.T) {
 	all.want(t, "warning persistence: .*snapshots only")
 
 	configure(s, "appendonly yes maxmemory 1gb maxmemory-policy allkeys-lru")
-	all.want(t, "ok persistence: .*the last second", "failure eviction: .*allkeys-lru")
+	all.want(t, "ok persistence: .*the last second", "failure eviction: .*allkeys.* -> .*volatile-lru")
 
 	s.Do("SET", "pawl:clock", "the application's")
 	replicaOf(t, s)

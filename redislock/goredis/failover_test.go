@@ -166,9 +166,9 @@ func TestLocksFollowAnAddressToTheNewPrimary(t *testing.T) {
 
 func TestDoReportsALeaseThatARestartLost(t *testing.T) {
 	eachWay(t, func(t *testing.T, open opener) {
-		s := redistest.Start(t)
-		locks := locksOver(t, open(t, s.Addr, &redislock.Options{NoMessages: true})) // so that only the release can tell
 		for _, down := range []bool{false, true} {
+			s := redistest.Start(t)
+			locks := locksOver(t, open(t, s.Addr, &redislock.Options{NoMessages: true})) // so that only the release can tell
 			var restart sync.WaitGroup
 			err := locks.Mutex("orders").Do(t.Context(), func(context.Context) error {
 				if s.Kill(); down { // the first attempts to release find no server

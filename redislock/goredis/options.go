@@ -22,18 +22,24 @@ type Options = struct {
 	// seen higher ones refuses every holder until the tokens are raised.
 	Fenced bool
 
-	// Replicas is how many replicas must confirm a hold, or its renewal, before it counts (WAIT). They have a tenth of
-	// the TTL for that, at least 50 ms and at most a second. A hold that fewer have confirmed is released, and the error
-	// matches driver.ErrNotDone; such a renewal does not count. The result of a Once, a tick, a minimum hold, a raised
-	// token and a new limit wait for the replicas too. If too few confirm one, it stays at the primary, and the error
-	// says that the outcome is unknown.
-	//
+	// Replicas is how many replicas must confirm a hold before it counts (WAIT). They have a tenth of the TTL for that,
+	// at least 50 ms and at most a second. A hold that fewer have confirmed is released, and the error matches
+	// driver.ErrNotDone. The result of a Once, a tick, a minimum hold, a raised token and a new limit wait for the
+	// replicas too. If too few confirm one, it stays at the primary, and the error says that the outcome is unknown.
 	// A hold then survives a failover to any replica that confirmed it. That is not consensus: docs/redis.md says what
-	// can still be lost. Each acquisition takes a round trip to the replicas longer, and without enough replicas nothing
-	// is granted. Acquisitions that share a script also share one WAIT.
+	// can still be lost.
 	//
-	// The default is 0: a failover may lose the latest holds. For a primary with two replicas, 1 is advised.
+	// With the default of 0, one replica confirms while the primary has any online and WAIT works. If the only replica
+	// takes longer than 250 ms, the hold stands, and none waits until that replica has caught up. Renewals do not wait.
+	//
+	// With 1 or more, renewals wait too, and without enough replicas nothing is granted or renewed. With -1 nothing
+	// waits, which saves each acquisition the round trip to a replica, and a failover may lose the latest holds.
 	Replicas int
+
+	// AllowRepeats lets a Once, a job and an idempotency key work on a server that may evict their results: one with an
+	// allkeys-* policy, or with shards behind a proxy and any policy that evicts. They can then run twice. By default they
+	// fail there with driver.ErrInvalid once the server has evicted a key.
+	AllowRepeats bool
 
 	// NoMessages says that the server, or a proxy in between, has no SUBSCRIBE and PUBLISH. The driver notices by
 	// itself when they are refused; a proxy that just closes the connection needs the option. Waiters then poll every
@@ -57,7 +63,8 @@ type Options = struct {
 type PlainOptions = struct {
 	// Prefix is put before every name, such as "mutex:" for redis-semaphore, or "job-lock:default:" for ShedLock. The
 	// default is none: the name is the key. Clients exclude each other only if they compute the same key. Every string
-	// key that begins with the prefix counts as a lock, so a force-release can delete the application's data.
+	// key that begins with the prefix counts as a lock, so a force-release can delete the application's data if that has
+	// a TTL.
 	Prefix string
 
 	// SpringRegistry is the registry key of a Spring RedisLockRegistry (without Prefix, if that is set too). It is put
@@ -69,6 +76,10 @@ type PlainOptions = struct {
 	// all pawl's, or whose resource takes requests with a token only. All of pawl's clients of a name must agree on it.
 	// By default tokens are 0.
 	Fenced bool
+
+	// Replicas is how many replicas must confirm a hold, as in redislock.Options. By default one does while the primary
+	// has any online, and with -1 none does.
+	Replicas int
 
 	// NoMessages says that the server, or a proxy in between, has no SUBSCRIBE and PUBLISH, so that waiters only poll.
 	// It is as in redislock.Options.

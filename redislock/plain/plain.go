@@ -11,6 +11,7 @@
 package plain
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 
@@ -26,7 +27,8 @@ import (
 type Options = struct {
 	// Prefix is put before every name, such as "mutex:" for redis-semaphore, or "job-lock:default:" for ShedLock. The
 	// default is none: the name is the key. Clients exclude each other only if they compute the same key. Every string
-	// key that begins with the prefix counts as a lock, so a force-release can delete the application's data.
+	// key that begins with the prefix counts as a lock, so a force-release can delete the application's data if that has
+	// a TTL.
 	Prefix string
 
 	// SpringRegistry is the registry key of a Spring RedisLockRegistry (without Prefix, if that is set too). It is put
@@ -38,6 +40,10 @@ type Options = struct {
 	// all pawl's, or whose resource takes requests with a token only. All of pawl's clients of a name must agree on it.
 	// By default tokens are 0.
 	Fenced bool
+
+	// Replicas is how many replicas must confirm a hold, as in redislock.Options. By default one does while the primary
+	// has any online, and with -1 none does.
+	Replicas int
 
 	// NoMessages says that the server, or a proxy in between, has no SUBSCRIBE and PUBLISH, so that waiters only poll.
 	// It is as in redislock.Options.
@@ -66,7 +72,7 @@ func New(client rueidis.Client, opts *Options) *Driver {
 }
 
 // Open connects to a server and makes a driver that owns the connection. It takes the URLs of redislock.Open, which may
-// say layout=plain, but cannot have the parameter replicas.
+// say layout=plain.
 func Open(ctx context.Context, rawURL string, opts *Options) (*Driver, error) {
 	t, err := dial.Read(rawURL)
 	if err != nil {
@@ -75,8 +81,7 @@ func Open(ctx context.Context, rawURL string, opts *Options) (*Driver, error) {
 	if t.Layout != "" && t.Layout != "plain" {
 		return nil, server.Invalid("the URL names another layout than plain, which package redislock opens")
 	}
-	if t.HasReplicas {
-		return nil, server.Invalid("plain keys take no parameter replicas: remove it, or use another layout")
-	}
-	return impl.Open(ctx, t.Open, opts)
+	o := *cmp.Or(opts, &Options{})
+	o.Replicas = t.ReplicasWith(o.Replicas)
+	return impl.Open(ctx, t.Open, &o)
 }

@@ -53,8 +53,8 @@ var migrationRows = []row{
 	{"isHeldByCurrentThread before unlock | not needed: Unlock of a lost lease returns ErrLost, and does not " +
 		"affect the next holder",
 		inFakeTime(lateUnlockIsHarmless)},
-	{"waits for replicas by default | Replicas: 1. Unlike Redisson, pawl then grants nothing without a replica",
-		onServer("redislock/integration/replicas", "TestReplicas", "without a replica")},
+	{"waits for replicas by default | so does pawl. It goes on while the only replica hangs",
+		onServer("redislock/goredis/integration/loss", "TestPairGoesOnWhileItsReplicaHangs", "the replica that hangs")},
 	{"the same thread may lock again | code may lock again with the context that Do passes to it, or with " +
 		"lease.Context(ctx). With the context that you gave to Lock, it waits for itself",
 		inFakeTime(onlyContextOfLeaseReenters)},

@@ -32,3 +32,12 @@ type Ballot struct {
 
 // HasClock reports whether the member has set the results. Otherwise it has only done Try.
 func (b *Ballot) HasClock() bool { return b.Last != 0 }
+
+type quorumKey struct{}
+
+// ForQuorum marks the context of the requests that a quorum sends to its members. The quorum outlasts the restart or the
+// failover of a member by its own rules, so a member neither holds grants back nor waits for replicas by default.
+func ForQuorum(ctx context.Context) context.Context { return context.WithValue(ctx, quorumKey{}, true) }
+
+// InQuorum reports whether ctx has that mark.
+func InQuorum(ctx context.Context) bool { return ctx.Value(quorumKey{}) != nil }

@@ -21,7 +21,7 @@ const (
 
 // The settings, each as "name value".
 var (
-	serverSettings  = []string{"maxmemory-policy noeviction", "appendonly yes", "appendfsync always", "min-replicas-to-write 1"}
+	serverSettings  = []string{"appendonly yes", "appendfsync always", "min-replicas-to-write 1"}
 	clusterSettings = []string{"cluster-require-full-coverage no"}
 )
 

@@ -12,6 +12,7 @@ import (
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
+	"github.com/pawl-lock/pawl/redislock/internal/locktest"
 	"github.com/pawl-lock/pawl/redislock/plain"
 	"github.com/pawl-lock/pawl/redislock/redistest"
 )
@@ -63,6 +64,10 @@ func TestForeignHolds(t *testing.T) {
 		i, err := locks.Inspect(t.Context(), name)
 		if err != nil || len(i.Holders) != 1 {
 			t.Fatalf("Inspect of %s: %+v, %v", name, i, err)
+		}
+		if name == "forever" { // It may be data.
+			testkit.WantClass(t, "Steal of forever", locks.Steal(t.Context(), name, i.Holders[0]), pawl.ErrInvalid, "DEL")
+			continue
 		}
 		if err := locks.Steal(t.Context(), name, i.Holders[0]); err != nil {
 			t.Errorf("Steal of %s: %v", name, err)
@@ -170,7 +175,7 @@ func TestDocumentedACL(t *testing.T) {
 		t.Fatal("the page has no ACL")
 	}
 	acl := strings.Fields(rules)
-	s := redistest.Start(t)
+	s := locktest.MakeCache(redistest.Start(t), "volatile-lru")
 	s.Do(append([]string{"ACL", "SETUSER", "pawl", "on", ">sesame"}, acl...)...)
 	url := "redis://pawl:sesame@" + s.Addr
 	p := open(t, url, &plain.Options{SpringRegistry: "app", Fenced: true})
@@ -218,7 +223,7 @@ func TestDocumentedACL(t *testing.T) {
 	// All of them are used.
 	for _, rule := range acl {
 		c, ok := strings.CutPrefix(rule, "+")
-		if ok && calls(s, c) == 0 && !slices.Contains([]string{"info"}, c) { // commands leaves INFO out
+		if ok && calls(s, c) == 0 && !slices.Contains([]string{"info", "wait"}, c) { // calls leaves INFO out, and there is no replica
 			t.Errorf("%s is documented as needed, but was not used", rule)
 		}
 	}

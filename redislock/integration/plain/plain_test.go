@@ -14,6 +14,7 @@ import (
 	"github.com/pawl-lock/pawl/driver/clienttest"
 	"github.com/pawl-lock/pawl/driver/drivertest"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
+	"github.com/pawl-lock/pawl/redislock/internal/locktest"
 	"github.com/pawl-lock/pawl/redislock/plain"
 	"github.com/pawl-lock/pawl/redislock/redistest"
 )
@@ -81,7 +82,7 @@ func TestConformanceOverRESP2(t *testing.T) {
 
 func TestClient(t *testing.T) {
 	t.Parallel()
-	s := redistest.Start(t)
+	s := locktest.Durable(t)
 	clienttest.Run(t, clienttest.Harness{
 		Open:  func(t testing.TB) driver.Driver { return open(t, s.URL, &plain.Options{Fenced: true}) },
 		Kinds: []driver.Kind{driver.Exclusive},

@@ -2,11 +2,13 @@ package redisson_test
 
 import (
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
+	"github.com/pawl-lock/pawl/redislock/internal/locktest"
 	"github.com/pawl-lock/pawl/redislock/redistest"
 )
 
@@ -64,6 +66,14 @@ func TestRedisson(t *testing.T) {
 	golang2 := start(t, s, "Go", long)
 	t.Run("forceUnlock", func(t *testing.T) { testForceUnlock(t, java, golang, golang2) })
 	t.Run("killed in the queue", func(t *testing.T) { testKilledInQueue(t, s, java, golang, golang2) })
+}
+
+func TestRedissonOnACacheWithAReplica(t *testing.T) {
+	s := locktest.MakeCache(redistest.Start(t, "--repl-diskless-sync-delay", "0"), "volatile-lru")
+	redistest.Start(t, "--replicaof", "127.0.0.1", strconv.Itoa(s.Port()))
+	s.InStep()
+	java, golang := start(t, s, "Java", long), start(t, s, "Go", long)
+	t.Run("directions", func(t *testing.T) { testDirections(t, java, golang) })
 }
 
 // Each side excludes the other, waits for it, and is notified by its release.

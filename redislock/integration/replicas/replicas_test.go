@@ -15,7 +15,6 @@ import (
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/redislock"
 	"github.com/pawl-lock/pawl/redislock/internal/locktest"
-	"github.com/pawl-lock/pawl/redislock/plain"
 	"github.com/pawl-lock/pawl/redislock/redistest"
 )
 
@@ -87,7 +86,7 @@ func TestLargerOfURLAndOptionsCounts(t *testing.T) {
 	}{
 		{"replicas=1", 0, true}, {"replicas=0", 1, true},
 		{"replicas=2", 0, false}, {"replicas=2", 1, false}, {"replicas=1", 2, false}, {"replicas=0", 2, false},
-		{"replicas=2&layout=redisson", 0, false},
+		{"replicas=2", -1, false}, {"replicas=2&layout=redisson", 0, false},
 	} {
 		opts := &redislock.Options{Replicas: c.option}
 		locks := pawl.New(locktest.Open(t, primary.URL+"?"+c.query, opts))
@@ -103,19 +102,8 @@ func TestLargerOfURLAndOptionsCounts(t *testing.T) {
 			t.Error("Open has changed its caller's options")
 		}
 	}
-	if _, err := redislock.Open(t.Context(), primary.URL+"?replicas=1", &redislock.Options{Replicas: -1}); !errors.Is(err, driver.ErrInvalid) {
-		t.Errorf("a negative option: %v", err)
-	}
-}
-
-func TestPlainKeysRefuseReplicas(t *testing.T) {
-	t.Parallel()
-	s := redistest.Start(t)
-	for _, query := range []string{"?replicas=1", "?layout=plain&replicas=0"} {
-		_, err := plain.Open(t.Context(), s.URL+query, nil)
-		if !errors.Is(err, driver.ErrInvalid) || !strings.Contains(err.Error(), "no parameter replicas") {
-			t.Errorf("%s: %v", query, err)
-		}
+	if _, err := redislock.Open(t.Context(), primary.URL+"?replicas=1", &redislock.Options{Replicas: -2}); !errors.Is(err, driver.ErrInvalid) {
+		t.Errorf("an option below -1: %v", err)
 	}
 }
 

@@ -91,13 +91,13 @@ func TestFailover(t *testing.T) {
 	}
 }
 
-// A failover to a replica that has not got the lock loses it: two hold the name at once, and neither knows. No lock
-// can prevent that with the default options and settings. But the second token is larger, and a write with the first one is refused.
+// A failover to a replica that has not got the lock loses it: two hold the name at once, and neither knows. Only
+// confirmation can prevent that. But the second token is larger, and a write with the first one is refused.
 func TestFailoverThatLosesTheLock(t *testing.T) {
 	t.Parallel()
 	s := redistest.NewSentinel(t)
 	// or it learns of the loss as soon as it listens at the new primary
-	deaf := locktest.Open(t, s.URL, &redislock.Options{NoMessages: true})
+	deaf := locktest.Open(t, s.URL, &redislock.Options{NoMessages: true, Replicas: -1})
 	first, second := pawl.New(deaf), client(t, s, 30*time.Second)
 	locktest.Lock(t, first, "warm").Unlock()
 	old := s.Primary()

@@ -14,7 +14,7 @@ import (
 	"github.com/pawl-lock/pawl/internal/drivers/storeurl"
 )
 
-const knownParams = "layout, replicas, db, ca, cert, key, and the usual parameters of go-redis and redis-py"
+const knownParams = "layout, replicas, allow_repeats, db, ca, cert, key, and the usual parameters of go-redis and redis-py"
 
 // Parameters of go-redis and redis-py that tune pools, retries and reads from replicas. pawl decides those itself, so
 // it checks their values and does not use them.
@@ -77,6 +77,7 @@ func (p *params) flag(name string) (value, given bool) {
 func (t *Target) readParams(u *storeurl.URL, secure bool) error {
 	p, o := &params{URL: u}, &t.options
 	o.Username, o.Password = cmp.Or(u.User, p.Take("username")), cmp.Or(u.Password, p.Take("password"))
+	t.AllowRepeats, _ = p.flag("allow_repeats")
 	o.ClientName = p.Take("client_name")
 	if strings.ContainsFunc(o.ClientName, func(r rune) bool { return r <= ' ' || r > '~' }) {
 		p.fail("client_name", "printable ASCII without spaces")

@@ -31,7 +31,7 @@ import (
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
 
-// Layout says how holds are written in Redis. It sets only the script, keys, arguments and slot of a request.
+// Layout says how holds are written in Redis. It sets only those fields of a request that depend on its keys.
 type Layout interface {
 	// Check returns why h cannot be in this layout, or nil.
 	Check(h driver.Hold) error

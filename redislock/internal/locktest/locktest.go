@@ -25,6 +25,12 @@ func Open(t testing.TB, url string, opts *redislock.Options) *redislock.Driver {
 	return d
 }
 
+// Durable starts a server that keeps its data when it is killed. After a restart without it, pawl grants nothing for a TTL.
+func Durable(t testing.TB, args ...string) *redistest.Server {
+	t.Helper()
+	return redistest.Start(t, append([]string{"--appendonly", "yes", "--appendfsync", "no"}, args...)...)
+}
+
 // Lock acquires a mutex and retries after errors, which are expected during a failover, while replicas lag, and while
 // the members of a quorum are too new to vote.
 func Lock(t testing.TB, c *pawl.Client, name string) (lease *pawl.Lease) {

@@ -27,11 +27,11 @@ import (
 var files embed.FS
 
 var (
-	acquire = server.Load(files, "acquire")
-	release = server.Load(files, "release").WithReceipt()
-	renew   = server.Load(files, "renew")
+	acquire = server.Load(files, "acquire").Granting().WithBackups()
+	release = server.Load(files, "release").WithBackups().WithReceipt()
+	renew   = server.Load(files, "renew").WithBackups()
 	raise   = server.Load(files, "raise")
-	inspect = server.Load(files, "inspect")
+	inspect = server.Load(files, "inspect").WithBackups()
 )
 
 var invalid, millis, number = server.Invalid, server.Millis, server.Number
@@ -42,6 +42,7 @@ type Options = struct {
 	Prefix         string
 	SpringRegistry string
 	Fenced         bool
+	Replicas       int
 	NoMessages     bool
 	NoMerging      bool
 	Logger         *slog.Logger
@@ -90,8 +91,8 @@ func cloneOptions(opts *Options) *Options {
 }
 
 func serverOptions(o *Options, clientErr error) server.Options {
-	return server.Options{ConfigErr: clientErr, Prefix: "pawl:", AnyVersion: true, NoWait: true,
-		NoMerging: o.NoMerging, NoMessages: o.NoMessages, Logger: o.Logger}
+	return server.Options{ConfigErr: cmp.Or(clientErr, server.CheckReplicas(o.Replicas)), Prefix: "pawl:", AnyVersion: true,
+		Replicas: o.Replicas, NoMerging: o.NoMerging, NoMessages: o.NoMessages, Logger: o.Logger}
 }
 
 func newDriver(s *server.Server, o *Options) *Driver {
@@ -165,7 +166,11 @@ func (l *layout) Span(_ *driver.Request, want int) (int, string) {
 
 func (l *layout) Acquire(r *driver.Request, a holds.Attempt) server.Request {
 	args := []string{value(r.ID), millis(r.TTL), strconv.Itoa(a.Span)}
-	return server.Request{Script: acquire, Keys: l.keys(&r.Hold), Args: args}
+	request := server.Request{Script: acquire, Keys: l.keys(&r.Hold), Args: args}
+	if l.fenced {
+		request.TokenKey = request.Keys[2]
+	}
+	return request
 }
 
 func (l *layout) Release(e holds.Release) server.Request {

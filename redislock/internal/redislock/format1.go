@@ -32,7 +32,10 @@ func format1Layout(l *layout, prefix, own string) *format1.Layout {
 // Migrate implements pawl migrate (docs/upgrading.md). It is for modules of this tree, since the type of
 // the items is internal.
 func (d *Driver) Migrate(ctx context.Context, dryRun bool, report func(migration.Item)) error {
-	return d.format1.Migrate(ctx, dryRun, report)
+	if err := d.format1.Migrate(ctx, dryRun, report); err != nil || dryRun {
+		return err
+	}
+	return d.backUpResults(ctx)
 }
 
 // NeedsMigration reports whether the server has data of stored format 1 that pawl migrate has not copied, as far as the

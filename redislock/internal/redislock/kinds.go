@@ -13,22 +13,22 @@ import (
 var files embed.FS
 
 var (
-	acquireMutex   = server.LoadWithFastPath(files, "acquire_mutex").WithClock().Mergeable(1)
-	releaseMutex   = server.LoadWithFastPath(files, "release_mutex").WithReceipt().Mergeable(2)
-	acquireShared  = server.Load(files, "acquire_shared").WithClock()
-	releaseShared  = server.Load(files, "release_shared").WithReceipt()
-	acquireFair    = server.Load(files, "acquire_fair").WithClock()
-	acquireRW      = server.Load(files, "acquire_rw").WithClock()
-	releaseRW      = server.Load(files, "release_rw").WithReceipt()
-	acquirePermits = server.Load(files, "acquire_permits").WithClock()
+	acquireMutex   = server.LoadWithFastPath(files, "acquire_mutex").Granting().WithBackups().WithClock().Mergeable(1)
+	releaseMutex   = server.LoadWithFastPath(files, "release_mutex").WithBackups().WithReceipt().Mergeable(2)
+	acquireShared  = server.Load(files, "acquire_shared").Granting().WithBackups().WithClock()
+	releaseShared  = server.Load(files, "release_shared").WithBackups().WithReceipt()
+	acquireFair    = server.Load(files, "acquire_fair").Granting().WithBackups().WithClock()
+	acquireRW      = server.Load(files, "acquire_rw").Granting().WithBackups().WithClock()
+	releaseRW      = server.Load(files, "release_rw").WithBackups().WithReceipt()
+	acquirePermits = server.Load(files, "acquire_permits").Granting().WithClock()
 	releasePermits = server.Load(files, "release_permits").WithReceipt()
 
-	resizeShared    = server.Load(files, "resize_shared")
+	resizeShared    = server.Load(files, "resize_shared").WithBackups()
 	resizePermits   = server.Load(files, "resize_permits")
-	renew           = server.Load(files, "renew")
-	raise           = server.Load(files, "raise")
-	inspect         = server.Load(files, "inspect")
-	inspectRedisson = server.Load(files, "inspect_redisson")
+	renew           = server.Load(files, "renew").WithBackups()
+	raise           = server.Load(files, "raise").WithBackups()
+	inspect         = server.Load(files, "inspect").WithBackups()
+	inspectRedisson = server.Load(files, "inspect_redisson").WithBackups()
 )
 
 var invalid, millis, number = server.Invalid, server.Millis, server.Number

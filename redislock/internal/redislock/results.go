@@ -18,9 +18,9 @@ import (
 )
 
 var (
-	readResult   = server.Load(files, "read_result")
-	deleteResult = server.Load(files, "delete_result")
-	putResult    = server.Load(files, "put_result")
+	readResult   = server.Load(files, "read_result").WithBackups()
+	deleteResult = server.Load(files, "delete_result").WithBackups()
+	putResult    = server.Load(files, "put_result").WithBackups()
 )
 
 var _ driver.ResultStore = (*Driver)(nil)
@@ -63,6 +63,19 @@ func (d *Driver) Result(ctx context.Context, name string) (driver.Result, error)
 func (d *Driver) ListResults(ctx context.Context, prefix string) iter.Seq2[driver.Result, error] {
 	return driverkit.ListResults(func() ([]string, error) { return d.ownNames(ctx, prefix) },
 		func(name string) (driver.Result, error) { return d.Result(ctx, name) })
+}
+
+// backUpResults reads all results if the server evicts. That backs up those which were stored without a backup.
+func (d *Driver) backUpResults(ctx context.Context) error {
+	if !d.server.KeepsBackups() {
+		return nil
+	}
+	for _, err := range d.ListResults(ctx, "") {
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // ownNames returns the names that begin with prefix and have a lock in pawl's own layout.
@@ -136,7 +149,7 @@ func (d *Driver) PutResult(ctx context.Context, name string, value []byte, keep 
 	}
 }
 
-// changeResult runs a script that Options.Replicas must confirm.
+// changeResult runs a script that replicas must confirm.
 func (d *Driver) changeResult(ctx context.Context, script *server.Script, keys []string, args ...string) (server.Response,
 	error) {
 	request := scriptRequest(script, keys, args)

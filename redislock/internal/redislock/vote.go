@@ -9,13 +9,13 @@ import (
 	"github.com/pawl-lock/pawl/redislock/internal/server"
 )
 
-var voteMutex = server.LoadWithHead(files, "acquire_mutex", "vote_mutex").WithClock().Mergeable(2)
+var voteMutex = server.LoadWithHead(files, "acquire_mutex", "vote_mutex").Granting().WithBackups().WithClock().Mergeable(2)
 
 var _ holds.VotingLayout = (*layout)(nil)
 
 // CanVote reports whether vote_mutex.lua serves r.
 func (l *layout) CanVote(r *driver.Request) bool {
-	return r.Kind == driver.Exclusive && !l.redisson && l.opts.Replicas == 0
+	return r.Kind == driver.Exclusive && !l.redisson && l.opts.Replicas <= 0
 }
 
 // Vote encodes the arguments of vote_mutex.lua.

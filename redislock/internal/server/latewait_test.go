@@ -104,6 +104,7 @@ func TestLateRenewalOrReleaseIsStillSent(t *testing.T) {
 			s, _ := newLaggingServer(t, 200*time.Millisecond)
 			r := echoRequest(0, time.Minute)
 			r.Priority = priority
+			s.lastWait.Store(int64(driver.Now())) // A check of the idle connection would let one request fall behind.
 			var earlier sync.WaitGroup
 			defer earlier.Wait()
 			for range 2 * wire.MaxInFlight {

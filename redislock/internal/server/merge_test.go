@@ -59,7 +59,7 @@ func TestBatchOfReleasesGoesFirst(t *testing.T) {
 	s.topology.found.Store(&findings{mode: single, at: driver.Now()})
 	s.merger.inFlight = wire.MaxInFlight
 	for i, p := range []Priority{Ordinary, Finishing, Ordinary, Finishing} {
-		s.enqueue(&Request{Script: &Script{perRequest: 1}, Args: []string{strconv.Itoa(i)}, Priority: p}, time.Time{})
+		s.enqueue(t.Context(), &Request{Script: &Script{perRequest: 1}, Args: []string{strconv.Itoa(i)}, Priority: p}, time.Time{})
 	}
 	var order string
 	for b := s.merger.next(&Request{}); b != nil; b = s.merger.next(&Request{}) {
@@ -74,11 +74,14 @@ func TestBatchOfReleasesGoesFirst(t *testing.T) {
 type probedClient struct{ echoClient }
 
 func (c *probedClient) Do(ctx context.Context, cmd wire.Command) wire.Result {
+	if cmd.Script == "" { // a read of the probe
+		return wire.Result{}
+	}
 	if cmd.Args[0] != "check version" {
 		return c.echoClient.Do(ctx, cmd)
 	}
 	<-c.respond
-	found := []any{cmd.Keys[0], int64(1), "run_id:1\r\nredis_mode:standalone\r\n", ""}
+	found := []any{cmd.Keys[0], int64(1), "run_id:1\r\nredis_mode:standalone\r\nmaxmemory:0\r\n"}
 	return wire.Result{Reply: wire.Reply{Value: []any{cmd.Args[len(cmd.Args)-1], found}}}
 }
 
@@ -129,7 +132,7 @@ func (*echoClient) Pool(context.Context, string, wire.Use) string { return "" }
 
 func (c *echoClient) Do(_ context.Context, cmd wire.Command) wire.Result {
 	var results []any
-	for _, arg := range cmd.Args[1 : len(cmd.Args)-2] {
+	for _, arg := range cmd.Args[1 : len(cmd.Args)-4] {
 		results = append(results, arg)
 	}
 	c.scripts.Add(1)

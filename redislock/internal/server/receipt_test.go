@@ -38,7 +38,7 @@ func (c *failingOver) Do(ctx context.Context, cmd wire.Command) wire.Result {
 func (c *failingOver) Pipeline(ctx context.Context, addr string, cmds []wire.Command) []wire.Result {
 	results := c.Client.Pipeline(ctx, addr, cmds)
 	if c.twoServers.Load() {
-		results[0].Value = "the run ID of another server"
+		results[len(results)-2].Value = "the run ID of another server"
 	}
 	return results
 }

@@ -16,7 +16,8 @@ import (
 // This file lists keys and locks, with SCAN on every primary.
 
 // Scan calls f with each batch of the keys that begin with prefix, on all primaries, until f returns an error. A key
-// may be passed twice. Unless it is "", keyType is the Redis type of the keys.
+// may be passed twice. Unless it is "", keyType is the Redis type of the keys. Otherwise they include the locks of which
+// only a backup is left.
 func (s *Server) Scan(ctx context.Context, prefix, keyType string, f func(keys []string) error) error {
 	nodes, err := s.primaries(ctx)
 	if err != nil {
@@ -24,8 +25,12 @@ func (s *Server) Scan(ctx context.Context, prefix, keyType string, f func(keys [
 	}
 
 	args := []string{"MATCH", globs.Replace(prefix) + "*", "COUNT", "1000"}
-	if keyType != "" {
+	e := s.anyBackups()
+	switch {
+	case keyType != "":
 		args = append(args, "TYPE", keyType)
+	case e.backups || s.Cluster: // Some of its nodes may not have been probed.
+		args[1] = "*" + args[1]
 	}
 
 	for _, p := range nodes {
@@ -36,8 +41,14 @@ func (s *Server) Scan(ctx context.Context, prefix, keyType string, f func(keys [
 			}
 
 			var keys []string
-			for key := range r.At(1).All {
-				keys = append(keys, key.String())
+			for found := range r.At(1).All {
+				key := found.String()
+				if keyType == "" {
+					key = s.lockOf(key, e.slots || s.Cluster)
+				}
+				if strings.HasPrefix(key, prefix) {
+					keys = append(keys, key)
+				}
 			}
 			if err := f(keys); err != nil {
 				return err
@@ -77,20 +88,42 @@ func (s *Server) scanNames(ctx context.Context, namesOf func([]string) []string,
 	return slices.Compact(names), nil // a scan may show a key twice
 }
 
-// WithoutField returns the keys, except for the hashes that have this field. A key that cannot be read is returned too.
-// The keys should be on one node. It sends them in one pipeline, since a script cannot span the slots of a cluster.
+// WithoutField returns the keys, except for the hashes that have this field or whose backups have. A key that cannot be
+// read is returned too. The keys should be on one node.
 func (s *Server) WithoutField(ctx context.Context, keys []string, field string) []string {
 	if len(keys) == 0 {
 		return nil
 	}
 
-	cmds := make([]wire.Command, len(keys))
-	for i, key := range keys {
-		cmds[i] = wire.Command{Name: "HEXISTS", Keys: []string{key}, Args: []string{field}}
+	var cmds []wire.Command
+	e := s.anyBackups()
+	for _, key := range keys {
+		cmds = append(cmds, wire.Command{Name: "HEXISTS", Keys: []string{key}, Args: []string{field}})
+		if e.backups {
+			cmds = append(cmds, wire.Command{Name: "HEXISTS", Keys: []string{s.indexOf(e, key) + ":" + key}, Args: []string{field}})
+		}
 	}
+	results := s.readAtNode(ctx, cmds)
+	if len(results) < len(cmds) {
+		return keys
+	}
+
+	var rest []string
+	perKey := len(cmds) / len(keys)
+	for i, key := range keys {
+		if !slices.ContainsFunc(results[i*perKey:][:perKey], func(r wire.Result) bool { return r.Int() == 1 }) {
+			rest = append(rest, key)
+		}
+	}
+	return rest
+}
+
+// readAtNode sends commands whose keys should be on one node. It uses one pipeline, since a script cannot span the slots
+// of a cluster. If that fails as a whole, the only result is the error.
+func (s *Server) readAtNode(ctx context.Context, cmds []wire.Command) []wire.Result {
 	limit := timeLimit{deadline: time.Now().Add(maxTimeout)}
 	sendTo := func(addr string) []wire.Result {
-		return s.call(ctx, route{key: keys[0]}, limit, func(ctx context.Context) []wire.Result {
+		return s.call(ctx, route{key: cmds[0].Keys[0]}, limit, func(ctx context.Context) []wire.Result {
 			return s.client.Pipeline(ctx, addr, cmds)
 		})
 	}
@@ -102,17 +135,7 @@ func (s *Server) WithoutField(ctx context.Context, keys []string, field string) 
 	if redirected && !to.asking { // With ASK, the other slots have not moved.
 		results = sendTo(to.addr)
 	}
-	if len(results) < len(keys) {
-		return keys
-	}
-
-	var rest []string
-	for i, result := range results {
-		if result.Err != nil || result.Int() != 1 {
-			rest = append(rest, keys[i])
-		}
-	}
-	return rest
+	return results
 }
 
 // globs quotes what SCAN's patterns give a meaning to.

@@ -12,6 +12,7 @@ import (
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
+	"github.com/pawl-lock/pawl/redislock/internal/locktest"
 	"github.com/pawl-lock/pawl/redislock/redistest"
 )
 
@@ -188,9 +189,16 @@ func TestCallsFollowTheAddressOfASilentHost(t *testing.T) {
 	})
 }
 
+// newPrimary stands for a replica that was promoted. It has no locks, but shows no sign of having lost any.
+func newPrimary(t *testing.T) *redistest.Server {
+	s := locktest.Durable(t)
+	s.Do("SET", "pawl:clock", fmt.Sprint(time.Now().Add(time.Hour).UnixMicro()), "EX", "86400")
+	return s
+}
+
 // The server becomes a replica, and keeps its connections. Its address leads to the new primary at once, or later.
 func TestCallsLeaveADemotedPrimaryAtOnce(t *testing.T) {
-	old, promoted := redistest.Start(t), redistest.Start(t)
+	old, promoted := redistest.Start(t), newPrimary(t)
 	for _, gap := range []time.Duration{0, 5 * time.Second} {
 		t.Run(fmt.Sprint("moved after ", gap), func(t *testing.T) {
 			eachSetup(t, singleSetups(old), func(t *testing.T, r *relay, locks client) {
@@ -207,7 +215,7 @@ func TestCallsLeaveADemotedPrimaryAtOnce(t *testing.T) {
 // The primary is paused, and its address leads to a new one. It then resumes, and accepts writes until it is demoted.
 // This holds only for rueidis: go-redis can keep an idle connection to the old primary.
 func TestCallsDoNotReturnToAnOldPrimaryThatResumes(t *testing.T) {
-	old, promoted := redistest.Start(t), redistest.Start(t)
+	old, promoted := redistest.Start(t), newPrimary(t)
 	for name, open := range map[string]way{"Open": opened, "rueidis": overRueidis} {
 		t.Run(name, func(t *testing.T) {
 			inFakeTime(t, promoted, func(t *testing.T, direct *relay) {

@@ -5,6 +5,13 @@
 local k = {lock = KEYS[1], bar = KEYS[2], token = KEYS[3]}
 local value, ttl, span = ARGV[1], ARGV[2], tonumber(ARGV[3])
 
+local backups = script.index and import('backups')
+
+local function held(left, owner)
+  script.refused = true
+  return {'held', left, 0, -1, owner}
+end
+
 -- On Kvrocks, SET with NX overwrites a key of another type, and a key can expire between two commands.
 if redis.call('EXISTS', k.bar, k.lock) > 0 then
   if redis.call('EXISTS', k.bar) == 1 then return {'barred'} end
@@ -13,15 +20,22 @@ if redis.call('EXISTS', k.bar, k.lock) > 0 then
   local owner, left = redis.call('GET', k.lock), redis.call('PTTL', k.lock)
   if owner == value then
     local extended = left < tonumber(ttl) and redis.call('PEXPIRE', k.lock, ttl) == 1
-    script.primary = extended
+    if extended then script.primary, script.replicated = true, false end
     if extended or left >= tonumber(ttl) then
+      if backups then backups.replace(k.lock, value, math.max(left, tonumber(ttl)), {}) end
       return {'again', k.token and import('tokens').repeated(k) or '0'}
     end
   elseif left ~= -2 then
-    return {'held', left, 0, -1, owner}
+    return held(left, owner)
   end
 end
 
-if not redis.call('SET', k.lock, value, 'NX', 'PX', ttl) then return {'held', 0, 0, -1} end
-script.primary = true
+-- A hold that the server has evicted is not restored, since another client may have had the lock meanwhile. Its holder is
+-- told, and pawl's clients wait until its deadline.
+local evicted = backups and backups.list(k.lock)[1]
+if evicted and evicted.id ~= value then return held(evicted.left, evicted.id) end
+
+if not redis.call('SET', k.lock, value, 'NX', 'PX', ttl) then return held(0) end
+script.primary, script.replicated = true, false
+if backups then backups.replace(k.lock, value, tonumber(ttl), {}) end
 return k.token and import('tokens').reserve(k, span) or '0'

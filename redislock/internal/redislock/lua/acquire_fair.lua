@@ -3,6 +3,8 @@
 -- Replies as acquire_mutex.lua does for one request.
 local request, mutex = import('request'), import('mutex')
 local k, r = request.keys(request.mutex), request.acquire(ARGV[1], 2)
+local decided = script.index and mutex.afterEviction(k, r)
+if decided then return decided end
 if redis.call('EXISTS', k.lock, k.fairQueue, k.deadlines) == 0 then return mutex.grant(k, r) end
 
 local fairqueue = import('fairqueue')

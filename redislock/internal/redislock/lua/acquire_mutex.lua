@@ -4,6 +4,7 @@
 --   the first token                              {"again", token}: this request already has the hold
 --   {"held", …}: see refusal.held                {"done", ms left, result}
 --   {"mismatch", family}                         {"barred"}: see queue.bar
+--   {"unprotected"}: the server may have evicted the result of this once
 local n = tonumber(ARGV[1])
 local results = settled or {} -- of fast/acquire_mutex.lua
 
@@ -67,6 +68,9 @@ end
 
 return request.each(results, n, function(i)
   local k, r = request.keys(request.mutex, i, n), request.acquire(ARGV[i + 1], n + 2)
+  local decided = script.index and mutex.afterEviction(k, r)
+  if decided then return decided end
+
   local existing = redis.call('EXISTS', k.lock, k.deadlines)
   if existing == 0 then return mutex.grant(k, r) end
   local me, lock = r.id .. r.order, mutex.read(k)

@@ -14,6 +14,7 @@ local function grant(mode)
     redis.call('DEL', k.tokens)
   end
   redis.call('HSET', k.lock, 'mode', r.kind, field, '1')
+  if script.index then import('missing').save(k.lock, field, r.ttl, r.kind) end
   keys.extend(k.lock, r.ttl)
   if not writes then
     import('readers').set(k, r.id, r.ttl)
@@ -24,14 +25,20 @@ local function grant(mode)
   return first
 end
 
+local refused = script.index and import('missing').refusal(k, field, r.kind)
+if refused then return refused end
 if redis.call('EXISTS', k.lock, k.deadlines) == 0 then return grant() end
 
 local queue, weighted = import('queue'), import('weighted')
 if queue.barred(k, r.id) then return {'barred'} end
-local mode = redis.pcall('HGET', k.lock, 'mode')
-if type(mode) == 'table' and keys.deleteIdle(k) then mode = false end
-if type(mode) == 'table' or not mode and redis.call('EXISTS', k.lock) == 1 then return {'mismatch', keys.family(k)} end
-if mode and redis.call('HEXISTS', k.lock, field) == 1 then
+local found = redis.pcall('HMGET', k.lock, 'mode', field)
+if found.err and keys.deleteIdle(k) then found = {} end
+local mode, mine = found[1], found[2]
+if found.err or not mode and redis.call('EXISTS', k.lock) == 1 or mode and not keys.isReadWriteLock(k) then
+  return {'mismatch', keys.family(k)}
+end
+if mode and mine then
+  if script.index then import('missing').save(k.lock, field, r.ttl, r.kind) end
   keys.extend(k.lock, r.ttl)
   if writes then return {'again', tokens.repeated(k)} end
   import('readers').set(k, r.id, r.ttl)

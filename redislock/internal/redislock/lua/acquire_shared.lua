@@ -7,6 +7,7 @@ local queue, weighted, shares, holders = import('queue'), import('weighted'), im
 local k, r = request.keys(request.shared), request.acquire(ARGV[1], 2)
 local me = weighted.member(r)
 
+if script.index then import('evicted').restore(k) end
 if queue.barred(k, r.id) then return {'barred'} end
 local kind = redis.pcall('HGET', k.lock, 'kind')
 if kind ~= r.kind and redis.call('EXISTS', k.lock) == 1 and not keys.deleteIdle(k) then
@@ -24,6 +25,7 @@ local mine = redis.call('HGET', k.lock, r.id)
 if mine then
   shares.extend(k, r.ttl)
   redis.call('ZADD', k.expiries, 'GT', decimal(now.ms + r.ttl), r.id)
+  if script.index then shares.save(k, r.id) end
   return {'again', string.match(mine, '%d+$'), limit}
 end
 

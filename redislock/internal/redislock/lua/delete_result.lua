@@ -6,5 +6,6 @@ local value, _, expiry = import('result').read(KEYS[1])
 if not value then return 0 end
 if redis.sha1hex(value) ~= ARGV[1] or math.abs(tonumber(expiry) - tonumber(ARGV[2])) > tonumber(ARGV[3]) then return -1 end
 redis.call('DEL', KEYS[1])
+if script.index then import('backups').remove(KEYS[1], 'done') end
 script.primary = true
 return 1

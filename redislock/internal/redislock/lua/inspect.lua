@@ -26,5 +26,7 @@ local known = {['type:none'] = true, exclusive = true, read = true, permits = tr
 if #holds == 0 and not known[kind] then -- what cannot be read counts as held
   holds[1] = {kind, 'unknown', redis.call('PTTL', k.lock), false, 1}
 end
+if kind ~= 'permits' then limit = 0 end
+if kind == 'type:none' and script.index then holds, limit = import('evicted').inspect(k.lock) end
 local waiters, count = import('queue').list(k, {}, 0)
-return {kind == 'permits' and limit or 0, count, waiters, holds, tokens.first(k) or false}
+return {limit or 0, count, waiters, holds, tokens.first(k) or false}

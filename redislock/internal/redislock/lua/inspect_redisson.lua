@@ -49,6 +49,9 @@ if kind == 'permits' then
 elseif (kind == 'exclusive' or kind == 'read') and redis.call('HLEN', k.lock) <= 10000 then
   readLock()
 end
+for _, record in ipairs(script.index and import('missing').list(k.lock) or {}) do
+  add(record[1], (string.gsub(record.id, ':write$', '')), record.left)
+end
 
 local waiters, count = {}, 0
 for _, m in ipairs(redis.pcall('LRANGE', k.fairQueue, '0', '-1')) do -- their time of arrival is not known

@@ -13,6 +13,7 @@ local function greater(a, b)
   return #a > #b
 end
 
+if script.index then import('evicted').restore(k) end
 if redis.call('EXISTS', k.lock) == 1 and not keys.deleteIdle(k) then
   local family = keys.family(k)
   if family ~= 'once' then return {'mismatch', family} end
@@ -21,6 +22,7 @@ if redis.call('EXISTS', k.lock) == 1 and not keys.deleteIdle(k) then
   if greater(stored, ARGV[1]) then return {'stored'} end
 end
 redis.call('HSET', k.lock, 'kind', 'once', 'done', ARGV[1])
+if script.index then import('evicted').saveMutex(k.lock, 'done', tonumber(ARGV[2])) end
 keys.expire(k.lock, tonumber(ARGV[2]))
 for _, m in ipairs(redis.call('ZRANGE', k.queue, '0', '-1')) do queue.notify(k, m) end
 return {'stored'}

@@ -8,6 +8,9 @@ local field, form, to, withInfo = unpack(ARGV)
 
 local function raise()
   local k = {lock = KEYS[1], token = KEYS[2], counter = form == 'fenced' and KEYS[3]}
+  if script.index and (form == 'hash' or form == 'shared') then
+    import('evicted').restore({lock = k.lock, expiries = KEYS[3]})
+  end
   if form == 'shared' and redis.pcall('HEXISTS', k.lock, field) ~= 1 then return 0 end
   if form == 'permits' and not import('keys').free(k.lock) then return 0 end
   if form == 'permits' or form == 'shared' then

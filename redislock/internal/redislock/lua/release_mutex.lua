@@ -51,6 +51,7 @@ end
 local function finishOnce(k, r)
   redis.call('DEL', k.lock)
   redis.call('HSET', k.lock, 'kind', 'once', 'done', r.result)
+  if script.index then import('evicted').saveMutex(k.lock, 'done', r.keep) end
   import('keys').expire(k.lock, r.keep)
   for _, m in ipairs(redis.call('ZRANGE', k.queue, '0', '-1')) do
     queue.notify(k, m)
@@ -82,10 +83,40 @@ local function afterLeave(k, r)
   end
 end
 
+-- read returns the value of the hold's field. In Redisson's layout it also reports whether the hash has other fields,
+-- which are the application's.
+local function read(k, r)
+  if not k.fairQueue then return redis.pcall('HGET', k.lock, r.id) end
+  if r.notify or not r.token then -- It may never have been a lock, and may be of any size.
+    local value = redis.pcall('HGET', k.lock, r.id)
+    if type(value) ~= 'string' or import('data').recognize(k.lock, r.id) then return false end
+    return value, redis.call('HLEN', k.lock) > 1
+  end
+  local all = redis.pcall('HGETALL', k.lock)
+  for i = 1, #all, 2 do
+    if all[i] == r.id then return all[i + 1], #all > 2 end
+  end
+  return false
+end
+
+-- free ends a hold without keeping the name.
+local function free(k, r, hasData)
+  if hasData then
+    redis.call('HDEL', k.lock, r.id)
+    import('data').keep(k.lock)
+  else
+    redis.call('DEL', k.lock)
+  end
+  if script.index then import('backups').remove(k.lock, r.id) end
+  if k.fairQueue then import('holders').delete(k, r.id) end
+  announceFree(k, r)
+end
+
 -- keep leaves the name taken by an owner that nobody can renew or release.
 local function keep(k, r)
   redis.call('HDEL', k.lock, r.id)
   redis.call('HSET', k.lock, r.id .. ':kept', '1')
+  if script.index then import('mutex').save(k, r.id .. ':kept', r.keep) end
   import('keys').expire(k.lock, r.keep)
   announceKept(k)
   if not k.fairQueue then return end
@@ -96,7 +127,8 @@ end
 
 return import('receipt').settle(request.each(results, n, function(i)
   local k, r = request.keys(request.mutex, i, n), request.release(ARGV[2 * i], ARGV[2 * i + 1], 2 * n + 2)
-  local field = redis.pcall('HGET', k.lock, r.id)
+  if script.index and not k.fairQueue then import('evicted').restore(k) end
+  local field, hasData = read(k, r)
   local held = type(field) == 'string'
   local stampMatches = field == r.token and #field > 9 -- see tokens.stamped
   if held and r.token and not stampMatches then
@@ -114,13 +146,11 @@ return import('receipt').settle(request.each(results, n, function(i)
   if r.bar then queue.bar(k, r.id, r.bar) end
   if not held then
     if r.leave then afterLeave(k, r) end
-    return 0
+    return script.index and k.fairQueue and import('missing').release(k.lock, r, r.id, r.id .. ':kept') or 0
   end
   if r.notify then queue.send(r.id, '-' .. r.id) end
-  if not r.keep then
-    redis.call('DEL', k.lock)
-    if k.fairQueue then import('holders').delete(k, r.id) end
-    announceFree(k, r)
+  if not r.keep or hasData then -- The data would expire with a minimum hold.
+    free(k, r, hasData)
   elseif r.kind == 'once' then
     finishOnce(k, r)
   else

@@ -17,18 +17,35 @@ local function announceFree(payload)
   redisson.yield(k, channel)
 end
 
+-- hasData reports whether the lock, of which all has the fields and values, has any field of the application. An owner
+-- of an unusual form is known by its read hold.
+local function hasData(all)
+  for i = 1, #all, 2 do
+    local isOwn = all[i] == 'mode' or import('data').isOwner(all[i])
+    if not isOwn and redis.call('EXISTS', import('readers').key(k, all[i], 1)) == 0 then return true end
+  end
+end
+
 local function releaseWrite()
   if r.last then tokens.trim(k, r.last) end
   redis.call('HDEL', k.lock, r.id .. ':write')
-  if r.keep then
+  local rest = redis.call('HGETALL', k.lock)
+  if hasData(rest) then
+    redis.call('HDEL', k.lock, 'mode')
+    import('data').keep(k.lock)
+  elseif r.keep then
     redis.call('HSET', k.lock, r.id .. ':kept:write', '1')
+    if script.index then import('missing').save(k.lock, r.id .. ':kept:write', r.keep, 'write') end
     import('keys').expire(k.lock, r.keep)
     holders.outlive(k.details, r.keep)
     queue.notifyHead(k)
     redisson.publish(channel, '1')
     return 1
+  elseif #rest > 2 then -- its holder also reads
+    redis.call('HSET', k.lock, 'mode', 'read')
+  else
+    redis.call('DEL', k.lock)
   end
-  if redis.call('HLEN', k.lock) > 1 then redis.call('HSET', k.lock, 'mode', 'read') else redis.call('DEL', k.lock) end
   holders.delete(k, r.id)
   announceFree('1')
   return 1
@@ -48,8 +65,13 @@ local function releaseRead(count)
   redis.call('HDEL', k.lock, r.id)
   redis.call('HDEL', k.tokens, r.id)
   holders.delete(k, r.id, true)
-  -- The lock lives as long as the longest of the other read holds.
   local longest, all = 0, redis.call('HGETALL', k.lock)
+  if hasData(all) then -- even "mode" may be the application's
+    import('data').keep(k.lock)
+    return live > 0 and 1 or 0
+  end
+
+  -- The lock lives as long as the longest of the other read holds.
   for i = 1, #all, 2 do
     local holds = tonumber(all[i + 1]) or 0
     for _, key in ipairs(holds > 0 and readHolds(all[i], holds) or {}) do
@@ -59,6 +81,7 @@ local function releaseRead(count)
   if r.keep and live > 0 then
     redis.call('HSET', k.lock, r.id .. ':kept', '1')
     redis.call('SET', import('readers').key(k, r.id .. ':kept', 1), '1', 'PX', decimal(r.keep))
+    if script.index then import('missing').save(k.lock, r.id .. ':kept', r.keep, 'read') end
     longest = math.max(longest, r.keep)
   end
   if longest > 0 then
@@ -73,8 +96,9 @@ end
 
 local function release()
   local writes = r.kind == 'write'
-  local count = redis.pcall('HGET', k.lock, writes and r.id .. ':write' or r.id)
-  if type(count) == 'table' then count = false end
+  local suffix = writes and ':write' or ''
+  local count = redis.pcall('HGET', k.lock, r.id .. suffix)
+  if type(count) == 'table' or count and r.notify and import('data').recognize(k.lock, r.id) then count = false end
   if count and r.token then
     local first
     if writes then first = tokens.first(k) else first = redis.call('HGET', k.tokens, r.id) end
@@ -84,6 +108,7 @@ local function release()
   if r.bar then queue.bar(k, r.id, r.bar) end
   if count then
     if r.notify then queue.send(r.id, '-' .. r.id) end
+    if script.index then import('backups').remove(k.lock, r.id .. suffix) end
     return writes and releaseWrite() or releaseRead(count)
   end
   if r.leave and redis.call('EXISTS', k.queue) == 1 then
@@ -94,7 +119,7 @@ local function release()
       queue.notifyHead(k)
     end
   end
-  return 0
+  return script.index and import('missing').release(k.lock, r, r.id .. suffix, r.id .. ':kept' .. suffix) or 0
 end
 
 return import('receipt').settle({release()})

@@ -4,6 +4,7 @@
 local now, request, queue, shares = import('now'), import('request'), import('queue'), import('shares')
 
 local function release(k, r)
+  if script.index then import('evicted').restore(k) end
   local mine = redis.pcall('HGET', k.lock, r.id)
   local first = type(mine) == 'string' and string.match(mine, '%d+$')
   if first and r.token and first ~= r.token then return 0 end

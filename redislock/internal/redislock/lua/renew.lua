@@ -24,34 +24,48 @@ local function live(set, member)
   return expiry and expiry > import('now').ms
 end
 
+-- renewed returns the TTL that a key has after its renewal.
+local function renewed(key, ttl) return math.max(ttl, redis.call('PTTL', key)) end
+
 local renew = {}
 
 function renew.hash(field, ttl)
   local lock = keys(1)
+  if script.index then import('evicted').restore({lock = lock}) end
   if redis.pcall('HEXISTS', lock, field) ~= 1 then return false end
+  if script.index then import('evicted').saveMutex(lock, field, renewed(lock, ttl)) end
   extend(lock, ttl)
   return true
 end
 
 function renew.shared(id, ttl)
   local lock, expiries = keys(2)
+  local k = {lock = lock, expiries = expiries}
+  if script.index then import('evicted').restore(k) end
   if not live(expiries, id) or redis.pcall('HEXISTS', lock, id) ~= 1 then return false end
   redis.call('HDEL', lock, '') -- a full server lets a script go on writing once it has begun
   redis.call('ZADD', expiries, 'GT', decimal(import('now').ms + ttl), id)
+  if script.index then import('shares').save(k, id) end
   extend(lock, ttl)
   extend(expiries, ttl)
   return true
 end
 
 function renew.redisson(field, ttl)
-  local held, details = renew.hash(field, ttl), keys(1)
-  if held then import('holders').outlive(details, ttl) end
-  return held
+  local lock, details = keys(2)
+  if redis.pcall('HEXISTS', lock, field) ~= 1 then return false end
+  if script.index then
+    import('missing').save(lock, field, renewed(lock, ttl), string.sub(field, -6) == ':write' and 'write' or 'exclusive')
+  end
+  extend(lock, ttl)
+  import('holders').outlive(details, ttl)
+  return true
 end
 
 function renew.read(id, ttl)
   local lock, readHold, tokens, details = keys(4)
   if redis.pcall('HEXISTS', lock, id) ~= 1 or redis.call('EXISTS', readHold) == 0 then return false end
+  if script.index then import('missing').save(lock, id, renewed(readHold, ttl), 'read') end
   local holds = import('readers').keys({lock = lock, readHold = readHold}, id, id)
   for _, key in ipairs({lock, tokens, unpack(holds)}) do extend(key, ttl) end
   import('holders').outlive(details, ttl)

@@ -1,4 +1,4 @@
--- Every script begins with this file, after its fast path if it has one; script.go appends the modules that it imports,
+-- Every script has this file, after checks.lua and its fast path if it has one; script.go appends the modules that it imports,
 -- and then its body. A module or a body sees KEYS, ARGV, script, decimal, import and settled (see script.go), and
 -- nothing else.
 
@@ -8,6 +8,8 @@
 --   sharded     subscribers may be connected to another server, where they cannot be counted
 --   clock       the key with the highest token of all names, if the script may use it
 --   receipt     the key that records what a release did
+--   index       the key that lists the backups, if the script must keep them: see lib/backups.lua
+--   unprotected the server may evict a result, so a Once must be refused if it has evicted any key
 --   replicated  a WAIT follows, which needs a write: see lib/replicas.lua; a body may clear it after one
 --   refused     set by a body that refuses a lock
 --   primary     the server is known to be a primary; a body may set it after a write, which saves the epilogue's check
@@ -16,10 +18,11 @@
 local script
 do
   local id = table.remove(ARGV)
-  local key, mode, wait, absent = string.match(table.remove(ARGV), '^(.)([1s]?)(w?)(a?)$')
+  local key, mode, index, wait, absent, unprotected = string.match(table.remove(ARGV), '^(.)([1s]?)(b?)(w?)(a?)(u?)$')
   if absent == 'a' then table.remove(KEYS) end
-  script = {id = id, single = mode == '1', sharded = mode == 's', replicated = wait == 'w',
+  script = {id = id, single = mode == '1', sharded = mode == 's', replicated = wait == 'w', unprotected = unprotected == 'u',
     clock = key == 'c' and table.remove(KEYS), receipt = key == 'r' and table.remove(KEYS)}
+  script.index = index == 'b' and table.remove(KEYS)
 end
 
 -- decimal returns an integer as text. No command gets a Lua number: servers format those differently, and Redis 7.2.0

@@ -4,7 +4,11 @@
 local KEYS, ARGV, call = KEYS, ARGV, redis.pcall
 local n = #ARGV - 6 -- besides the IDs: their number, ttl, wait, who, and the prelude's two
 local flags = ARGV[n + 5]
-if (flags == 'c1' or flags == 'c1w') and #KEYS == 5 * n + 1 and ARGV[1] + 0 == n then
+local index = (flags == 'c1b' or flags == 'c1bw') and KEYS[5 * n + 1] -- see lib/backups.lua
+if (flags == 'c1' or flags == 'c1w' or index) and #KEYS == 5 * n + (index and 2 or 1) and ARGV[1] + 0 == n then
+  local backups, listed, deadline, record = {}, {}, nil, nil
+  for i = 1, index and n or 0 do backups[i] = index .. ':' .. KEYS[5 * i - 4] end
+
   -- One command checks all names, unless one occurs twice: its second request must see the first one's hold.
   local allFree = false
   if n > 1 then
@@ -17,15 +21,15 @@ if (flags == 'c1' or flags == 'c1w') and #KEYS == 5 * n + 1 and ARGV[1] + 0 == n
       keys[3 * i - 1] = KEYS[5 * i - 3]
       keys[3 * i] = KEYS[5 * i - 2]
     end
-    allFree = not twice and call('EXISTS', unpack(keys)) == 0
+    allFree = not twice and call('EXISTS', unpack(keys)) == 0 and not (index and call('EXISTS', unpack(backups)) ~= 0)
     settled = {}
   end
 
-  local clock, ttl, who, left, stamp = KEYS[5 * n + 1], ARGV[n + 2], ARGV[n + 4], n, nil
+  local clock, ttl, who, left, stamp = KEYS[#KEYS], ARGV[n + 2], ARGV[n + 4], n, nil
   for i = 1, n do
     local lock = KEYS[5 * i - 4]
     local existing = allFree and 0 or call('EXISTS', lock, KEYS[5 * i - 3], KEYS[5 * i - 2])
-    if existing == 0 then
+    if existing == 0 and (allFree or not index or call('EXISTS', backups[i]) == 0) then
       -- One token serves all requests, since their names differ. There is none if the server's clock was set back, or
       -- if the clock key is the application's.
       if not stamp then
@@ -39,9 +43,18 @@ if (flags == 'c1' or flags == 'c1w') and #KEYS == 5 * n + 1 and ARGV[1] + 0 == n
           call('SET', clock, last, 'PX', string.format('%.0f', math.max(clockTTL, 1))) -- as it was
           break
         end
+        if index then
+          deadline = string.format('%.0f', string.sub(stamp, 1, -4) + ttl)
+          record = deadline .. ' 3:who' .. #who .. ':' .. who
+        end
       end
       local owner = string.match(ARGV[i + 1], '^[^ ]*') -- see request.acquire
       if call('HSET', lock, owner, stamp, 'who', who) == 2 and call('PEXPIRE', lock, ttl) == 1 then
+        if index then
+          redis.call('HSET', backups[i], owner, record .. #owner .. ':' .. owner .. #stamp .. ':' .. stamp)
+          listed[#listed + 1] = deadline
+          listed[#listed + 1] = lock
+        end
         left = left - 1
         if settled then settled[i] = stamp end
       else
@@ -58,5 +71,6 @@ if (flags == 'c1' or flags == 'c1w') and #KEYS == 5 * n + 1 and ARGV[1] + 0 == n
       end
     end
   end
+  if listed[1] then redis.call('ZADD', index, unpack(listed)) end
   if left == 0 then return ARGV[n + 6] .. ' ' .. stamp end
 end

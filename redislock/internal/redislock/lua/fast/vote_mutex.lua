@@ -52,11 +52,13 @@ local function choose(record, offer, now)
 end
 
 local results, voted = {}, 0
-if flags == 'c1' then
+local index = flags == 'c1b' and KEYS[5 * n + 1] -- see lib/backups.lua
+if flags == 'c1' or index then
   local now, tail
   for i = 1, n do
     local lock, deadlines, token = unpack(KEYS, 5 * i - 4, 5 * i - 2)
-    if call('EXISTS', lock, deadlines) == 0 then
+    local backup = index and index .. ':' .. lock
+    if call('EXISTS', lock, deadlines, backup or lock) == 0 then
       if not now then
         local time, info = redis.call('TIME'), incarnation()
         if not info then break end
@@ -74,6 +76,12 @@ if flags == 'c1' then
         if call('HSET', lock, owner, first, 'who', who) ~= 2 or call('PEXPIRE', lock, ttl) ~= 1 then
           call('DEL', lock)
           break
+        end
+        if index then
+          local deadline = string.format('%.0f', math.floor(now / 1000) + ttl)
+          redis.call('ZADD', index, deadline, lock)
+          redis.call('HSET', backup, owner,
+            deadline .. ' 3:who' .. #who .. ':' .. who .. #owner .. ':' .. owner .. #first .. ':' .. first)
         end
         results[i] = 'vote ' .. first .. ' ' .. last .. tail
         voted = voted + 1

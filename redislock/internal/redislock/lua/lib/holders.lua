@@ -4,9 +4,11 @@
 -- fields of its locks, so there it is in k.details, which outlives each hold by half a day or more.
 local holders, day = {}, 86400000
 
+function holders.sharedField(id) return 'who ' .. string.gsub(id, ':', '.') end
+
 -- field returns where the description is. A lock with one holder has one field, so that expired holds leave nothing.
 local function field(k, id, shared)
-  return k.permits and k.details or k.lock, shared and 'who ' .. string.gsub(id, ':', '.') or 'who'
+  return k.permits and k.details or k.lock, shared and holders.sharedField(id) or 'who'
 end
 
 -- outlive lets k.details of Redisson's layout outlive a hold that lasts ttl ms. Most renewals need no write for that.

@@ -26,15 +26,27 @@ function keys.free(lock)
   return type(text) == 'string' and string.find(text, '^%-?%d+$') and tonumber(text) or nil
 end
 
+-- isReadWriteLock reports whether a hash with the field "mode" may be one: it expires, or its other fields are owners.
+function keys.isReadWriteLock(k)
+  if not k.permits or redis.call('PTTL', k.lock) ~= -1 then return true end
+  local size = redis.call('HLEN', k.lock)
+  if size == 1 or size > keys.maxFields then return false end
+  for _, field in ipairs(redis.call('HKEYS', k.lock)) do
+    if field ~= 'mode' and not import('data').isOwner(field) then return false end
+  end
+  return true
+end
+
 -- family returns the kind that the lock is in use as, or "type:<Redis type>" if it is no lock.
 function keys.family(k)
   local t = redis.call('TYPE', k.lock).ok
   if t == 'hash' then
-    if redis.call('HEXISTS', k.lock, 'mode') == 1 then return 'read' end
+    if redis.call('HEXISTS', k.lock, 'mode') == 1 then return keys.isReadWriteLock(k) and 'read' or 'type:hash' end
     local kind = redis.call('HGET', k.lock, 'kind')
     if kind then return kind end
     for _, field in ipairs(redis.call('HLEN', k.lock) <= keys.maxFields and redis.call('HKEYS', k.lock) or {}) do
-      if string.find(field, ':', 1, true) then return 'exclusive' end
+      local isData = k.permits and import('data').recognize(k.lock, field)
+      if string.find(field, ':', 1, true) and not isData then return 'exclusive' end
     end
   elseif t == 'string' and k.permits and keys.free(k.lock) then
     return 'permits'

@@ -2,8 +2,29 @@
 local keys = import('keys')
 local mutex = {}
 
+-- save backs up the hold of id, which lasts ttl ms.
+function mutex.save(k, id, ttl)
+  if k.permits then import('missing').save(k.lock, id, ttl, 'exclusive') else import('evicted').saveMutex(k.lock, id, ttl) end
+end
+
+-- afterEviction begins a request on a server that evicts. It returns the reply if that is decided by a backup.
+function mutex.afterEviction(k, r)
+  if k.permits then return import('missing').refusal(k, r.id, 'exclusive') end
+  import('evicted').restore(k)
+end
+
+local function hasEvicted()
+  local stats = redis.pcall('INFO', 'stats')
+  return type(stats) == 'string' and string.find(stats, '\nevicted_keys:[1-9]') ~= nil
+end
+
 -- grant writes the hold, and returns its first token.
 function mutex.grant(k, r)
+  if script.unprotected and hasEvicted() then
+    script.refused = true
+    return {'unprotected'}
+  end
+
   local tokens = import('tokens')
   local stamp = r.span == 1 and tokens.stamp(k)
   local first = stamp or tokens.reserve(k, r.span)
@@ -15,6 +36,7 @@ function mutex.grant(k, r)
   else
     redis.call('HSET', k.lock, r.id, stamp or '1', 'kind', r.kind, 'value', r.value, 'who', r.who)
   end
+  if script.index then mutex.save(k, r.id, r.ttl) end
   keys.expire(k.lock, r.ttl)
   return first
 end
@@ -41,8 +63,9 @@ function mutex.read(k)
 end
 
 -- suits reports whether the lock is of the kind that r requests. Only Redisson's read-write lock has a mode.
-local function suits(lock, r)
+local function suits(k, lock, r)
   if lock.fields.mode then return false end
+  if k.permits and lock.owner and not lock.fields[r.id] and import('data').recognize(k.lock, lock.owner) then return false end
   if r.kind == '' then return lock.owner and not lock.fields.kind end
   return lock.fields.kind == r.kind
 end
@@ -51,16 +74,21 @@ end
 -- the queue. Otherwise it returns nil, and whether the lock is free.
 function mutex.examine(k, r, lock)
   if not lock then return nil, true end
-  if not suits(lock, r) then
+  if not suits(k, lock, r) then
     if keys.deleteIdle(k) then return nil, true end
     return {'mismatch', keys.family(k)}
   end
   if lock.fields[r.id] then
     local tokens = import('tokens')
+    if script.index then mutex.save(k, r.id, math.max(r.ttl, redis.call('PTTL', k.lock))) end
     keys.extend(k.lock, r.ttl)
     return {'again', tokens.stamped(redis.call('HGET', k.lock, r.id)) or tokens.repeated(k)}
   end
-  if r.kind == 'once' and lock.fields.done then return {'done', redis.call('PTTL', k.lock), lock.fields.done} end
+  if r.kind == 'once' and lock.fields.done then
+    local left = redis.call('PTTL', k.lock)
+    if script.index then import('evicted').adoptResult(k.lock, lock.fields.done, left) end
+    return {'done', left, lock.fields.done}
+  end
   return nil, false
 end
 

@@ -9,10 +9,14 @@ function shares.extend(k, ttl)
   keys.extend(k.lock, ttl)
 end
 
+-- save backs up a hold until its expiry.
+function shares.save(k, id) import('evicted').saveShare(k.lock, id, keys.expiry(k.expiries, id) - now.ms) end
+
 function shares.add(k, id, weight, token, ttl)
   redis.call('HSET', k.lock, id, decimal(weight) .. ' ' .. token)
   redis.call('HINCRBY', k.lock, 'used', decimal(weight))
   redis.call('ZADD', k.expiries, decimal(now.ms + ttl), id)
+  if script.index then shares.save(k, id) end
   shares.extend(k, ttl)
 end
 
@@ -20,6 +24,7 @@ end
 function shares.remove(k, id)
   local weight = string.match(redis.call('HGET', k.lock, id) or '', '^%d+')
   redis.call('ZREM', k.expiries, id)
+  if script.index then import('backups').remove(k.lock, id) end
   if not weight then return nil end
   redis.call('HDEL', k.lock, id)
   holders.delete(k, id, true)
@@ -29,7 +34,7 @@ end
 
 -- restoreExpiries lets all holds end with the lock, if k.expiries has gone before it. They would otherwise stay for as
 -- long as others extend the lock.
-local function restoreExpiries(k)
+function shares.restoreExpiries(k)
   local left = redis.call('PTTL', k.lock)
   if left < 0 then return end
   for _, id in ipairs(redis.call('HKEYS', k.lock)) do
@@ -79,7 +84,7 @@ function shares.expire(k)
   local used, limit = tonumber(state[1] or ''), tonumber(state[2] or '')
   if not used or not limit or state[3] ~= 'read' and state[3] ~= 'permits' then return nil end
   if suspect(k, state[3], used, limit) then used = recount(k, used) end
-  if used > 0 and redis.call('EXISTS', k.expiries) == 0 then restoreExpiries(k) end
+  if used > 0 and redis.call('EXISTS', k.expiries) == 0 then shares.restoreExpiries(k) end
   return used, limit
 end
 

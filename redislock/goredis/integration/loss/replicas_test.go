@@ -1,0 +1,305 @@
+package loss_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/driver/clienttest"
+	"github.com/pawl-lock/pawl/driver/drivertest"
+	"github.com/pawl-lock/pawl/internal/tests/redisadvice"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
+	"github.com/pawl-lock/pawl/redislock"
+	"github.com/pawl-lock/pawl/redislock/goredis"
+	"github.com/pawl-lock/pawl/redislock/internal/locktest"
+	"github.com/pawl-lock/pawl/redislock/redistest"
+)
+
+func TestConformanceWithAReplica(t *testing.T) {
+	primary, _ := withReplicas(t, 1)
+	open := func(t testing.TB) driver.Driver { return locktest.Open(t, primary.URL, nil) }
+	t.Run("driver", func(t *testing.T) {
+		drivertest.Run(t, drivertest.Harness{Open: open, Kinds: testkit.AllKinds, MinTTL: time.Second, WriterFirst: true})
+	})
+	t.Run("client", func(t *testing.T) { clienttest.Run(t, clienttest.Harness{Open: open, Kinds: testkit.AllKinds}) })
+	if waits(primary) == 0 {
+		t.Error("nothing has waited for the replica")
+	}
+}
+
+func wantUnconfirmed(t *testing.T, locks *pawl.Client, name string) {
+	t.Helper()
+	err := cycle(t, locks, name)
+	if !errors.Is(err, pawl.ErrUnavailable) || !strings.Contains(err.Error(), "only 0 of 1 replicas") {
+		t.Fatalf("%sa lock that no replica has: %v", testkit.ViolationIf(err == nil), err)
+	}
+}
+
+func TestGrantIsRefusedIfNeitherReplicaConfirms(t *testing.T) {
+	eachWay(t, func(t *testing.T, open opener) {
+		primary, replicas := withReplicas(t, 2)
+		d := open(t, primary)
+		locks := locksOver(t, d, time.Minute)
+		lease := hold(t, locks, "orders")
+
+		replicas[0].Stop()
+		hold(t, locks, "with one replica")
+		replicas[1].Stop()
+		wantUnconfirmed(t, locks, "report")
+
+		before := waits(primary)
+		h := driver.Hold{Kind: driver.Exclusive, Name: "orders", ID: lease.ID(), Permits: 1, TTL: time.Minute}
+		must(t, "Renew", d.Renew(t.Context(), []driver.Hold{h})[0])
+		must(t, "Unlock", lease.Unlock())
+		if waits(primary) != before {
+			t.Error("a renewal or a release has waited for the replicas")
+		}
+	})
+}
+
+func TestResultWaitsForAReplica(t *testing.T) {
+	t.Parallel()
+	primary, replicas := withReplicas(t, 2)
+	d := locktest.Open(t, primary.URL, nil)
+	for _, replica := range replicas {
+		replica.Stop()
+	}
+	if err := d.PutResult(t.Context(), "payment", []byte("1"), time.Hour); err == nil {
+		t.Error("VIOLATION: a result that no replica has counts as stored")
+	}
+}
+
+func TestFailoverBehindSentinelLosesNoGrant(t *testing.T) {
+	t.Parallel()
+	s := redistest.NewSentinel(t)
+	old := s.Primary()
+	inStep(t, old, 2)
+	s.Whole()
+	a, b := locksOver(t, locktest.Open(t, s.URL, nil), 5*time.Minute), locksOver(t, locktest.Open(t, s.URL, nil), 5*time.Minute)
+	lease := hold(t, a, "orders")
+	old.InStep() // Sentinel may promote either.
+
+	for _, replica := range s.Servers[1:] { // They stay online, and get nothing.
+		replica.Do("CLIENT", "PAUSE", "60000", "WRITE")
+	}
+	wantUnconfirmed(t, a, "report")
+	old.Kill()
+	for _, replica := range s.Servers[1:] {
+		replica.Do("CLIENT", "UNPAUSE")
+	}
+
+	hold(t, b, "any")
+	if err := cycle(t, b, "orders"); err == nil {
+		t.Error("VIOLATION: two holders")
+	}
+	must(t, "Unlock", lease.Unlock())
+
+	promoted := s.Primary()
+	testkit.Eventually(t, "a confirmation by the new primary's replica", func() bool {
+		before := waits(promoted)
+		return cycle(t, b, "other") == nil && waits(promoted) > before
+	})
+}
+
+// One primary has two replicas, and another has none. A brace ends the hash tag, so "a}held" is in the slot of "a".
+func TestEachPrimaryOfAClusterCountsItsReplicas(t *testing.T) {
+	t.Parallel()
+	c := redistest.NewCluster(t, 3, true, 2000)
+	c.Replicas = redisadvice.CompleteCluster(t, redistest.Start, c.Primaries, c.Replicas)
+	_, old := c.Slot("a")
+	_, alone := c.Slot("b")
+	of := func(primary *redistest.Server) []*redistest.Server {
+		return slices.DeleteFunc(slices.Clone(c.Replicas), func(r *redistest.Server) bool {
+			return !strings.Contains(r.Do("INFO", "replication"), fmt.Sprint("master_port:", primary.Port()))
+		})
+	}
+	paused, killed := of(old), of(alone)
+	for _, s := range slices.Concat(c.Primaries, c.Replicas) {
+		s.Do("CONFIG", "SET", "min-replicas-to-write", "0")
+		s.Do("CONFIG", "SET", "cluster-allow-replica-migration", "no")
+	}
+	for _, replica := range killed {
+		replica.Kill()
+	}
+	inStep(t, old, 2)
+	testkit.Eventually(t, "a primary without replicas", func() bool {
+		return strings.Contains(alone.Do("INFO", "replication"), "connected_slaves:0")
+	})
+
+	nodes := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{alone.Addr}})
+	defer nodes.Close()
+	clients := []*pawl.Client{locksOver(t, locktest.Open(t, c.URL, nil), 5*time.Minute), locksOver(t, goredis.New(nodes, nil), 5*time.Minute)}
+	lease := hold(t, clients[0], "a}held")
+	hold(t, clients[1], "a").Unlock()
+	old.InStep()
+
+	for _, replica := range paused {
+		replica.Do("CLIENT", "PAUSE", "60000", "WRITE")
+	}
+	for _, locks := range clients {
+		wantUnconfirmed(t, locks, "a")
+		before := waits(alone)
+		must(t, "a lock at the primary without replicas", cycle(t, locks, "b"))
+		if waits(alone) > before {
+			t.Error("that lock has waited for a replica")
+		}
+	}
+
+	old.Kill()
+	for _, replica := range paused {
+		replica.Do("CLIENT", "UNPAUSE")
+	}
+	hold(t, clients[1], "a}free")
+	if err := cycle(t, clients[1], "a}held"); err == nil {
+		t.Error("VIOLATION: two holders")
+	}
+	must(t, "Unlock", lease.Unlock())
+}
+
+func TestPairGoesOnWhileItsReplicaHangs(t *testing.T) {
+	eachWay(t, func(t *testing.T, open opener) {
+		primary, replicas := withReplicas(t, 1)
+		locks := locksOver(t, open(t, primary), time.Minute)
+		confirmed := func() bool {
+			before := waits(primary)
+			must(t, "a lock", cycle(t, locks, "report"))
+			return waits(primary) > before
+		}
+		testkit.Eventually(t, "a confirmation", confirmed)
+
+		replicas[0].Stop()
+		confirmed()
+		for end := time.Now().Add(3 * time.Second); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
+			if confirmed() {
+				t.Fatal("a lock has waited for the replica that hangs")
+			}
+		}
+
+		replicas[0].Cont()
+		testkit.Eventually(t, "a confirmation after the replica has caught up", confirmed)
+	})
+}
+
+func TestWaitLeavesTheApplicationItsPool(t *testing.T) {
+	t.Parallel()
+	const size = 6
+	primary, replicas := withReplicas(t, 2)
+	client := clientOf(t, primary, redis.Options{PoolSize: size, ReadTimeout: 900 * time.Millisecond})
+	locks := locksOver(t, goredis.New(client, nil), time.Minute)
+	hold(t, locks, "any")
+	for _, replica := range replicas {
+		replica.Stop()
+	}
+
+	var callers sync.WaitGroup
+	errs := make([]error, 12)
+	for i := range errs {
+		var l pawl.Locker = locks.Mutex(fmt.Sprint("report:", i))
+		if i%2 == 0 { // Its requests are not merged.
+			l = locks.Semaphore(fmt.Sprint("seats:", i), 3)
+		}
+		callers.Go(func() { errs[i] = l.TryDo(t.Context(), func(context.Context) error { return nil }) })
+	}
+	done, most := make(chan struct{}), 0
+	go func() {
+		callers.Wait()
+		close(done)
+	}()
+	for waiting := true; waiting; {
+		most = max(most, strings.Count(primary.Do("CLIENT", "LIST"), "flags=b"))
+		select {
+		case <-done:
+			waiting = false
+		case <-time.After(20 * time.Millisecond):
+		}
+	}
+
+	if most == 0 || most > size/2 {
+		t.Errorf("%d of %d connections have waited at once", most, size)
+	}
+	for _, err := range errs {
+		if !errors.Is(err, pawl.ErrUnavailable) || strings.Contains(err.Error(), "no response to WAIT") {
+			t.Errorf("%s%v", testkit.ViolationIf(err == nil), err)
+		}
+	}
+}
+
+func TestLocksGoOnWhereWAITIsForbidden(t *testing.T) {
+	for name, forbid := range map[string]func(t *testing.T, primary *redistest.Server) *pawl.Client{
+		"by an ACL": func(t *testing.T, primary *redistest.Server) *pawl.Client {
+			primary.Do("ACL", "SETUSER", "default", "-wait")
+			return locksOver(t, ways["Open"](t, primary), time.Minute)
+		},
+		"later": func(t *testing.T, primary *redistest.Server) *pawl.Client {
+			defer primary.Do("ACL", "SETUSER", "default", "-wait")
+			return locksOver(t, ways["Open"](t, primary), time.Minute)
+		},
+		"by a proxy": func(t *testing.T, primary *redistest.Server) *pawl.Client {
+			proxy := *primary
+			proxy.Addr = redistest.StartRouter(t, func(args []string) (addr, reply string) {
+				if args[0] == "WAIT" {
+					return "", "-ERR unknown command 'WAIT'"
+				}
+				return primary.Addr, ""
+			})
+			return locksOver(t, ways["go-redis"](t, &proxy), time.Minute)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			primary, _ := withReplicas(t, 2)
+			locks := forbid(t, primary)
+			must(t, "a lock", errors.Join(cycle(t, locks, "report"), cycle(t, locks, "report")))
+		})
+	}
+}
+
+func TestConfirmationCanBeTurnedOff(t *testing.T) {
+	t.Parallel()
+	primary, replicas := withReplicas(t, 2)
+	for _, replica := range replicas {
+		replica.Stop()
+	}
+	for _, d := range []driver.Driver{locktest.Open(t, primary.URL+"?replicas=0", nil),
+		locktest.Open(t, primary.URL, &redislock.Options{Replicas: -1}),
+		goredis.NewPlain(clientOf(t, primary, redis.Options{}), &goredis.PlainOptions{Replicas: -1})} {
+		must(t, "a lock", cycle(t, locksOver(t, d, time.Minute), "report"))
+	}
+	if n := waits(primary); n > 0 {
+		t.Errorf("%d WAITs", n)
+	}
+}
+
+func TestReplicaThatIsAddedLaterConfirms(t *testing.T) {
+	t.Parallel()
+	primary := redistest.Start(t, "--repl-diskless-sync-delay", "0")
+	locks := locksOver(t, ways["Open"](t, primary), time.Minute)
+	redistest.Start(t, "--replicaof", "127.0.0.1", fmt.Sprint(primary.Port()))
+	testkit.Eventually(t, "a confirmation", func() bool {
+		before := waits(primary)
+		return cycle(t, locks, "report") == nil && waits(primary) > before
+	})
+}
+
+func TestFirstGrantOfAnIdleClientWaitsForANewReplica(t *testing.T) {
+	t.Parallel()
+	primary := redistest.Start(t, "--repl-diskless-sync-delay", "0")
+	locks := locksOver(t, ways["Open"](t, primary), time.Minute)
+	must(t, "the first lock", cycle(t, locks, "report"))
+	redistest.Start(t, "--replicaof", "127.0.0.1", fmt.Sprint(primary.Port()))
+	inStep(t, primary, 1)
+	time.Sleep(11 * time.Second) // A status lasts for ten.
+	must(t, "a lock", cycle(t, locks, "report"))
+	if n := waits(primary); n < 2 {
+		t.Errorf("%d WAITs, want a trial and a confirmation", n)
+	}
+}

@@ -1,0 +1,191 @@
+package loss_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
+	"github.com/pawl-lock/pawl/redislock/goredis"
+	"github.com/pawl-lock/pawl/redislock/internal/locktest"
+	"github.com/pawl-lock/pawl/redislock/redistest"
+)
+
+// wantHeldBack fails the test unless the name is refused because of a restart. Other errors are those of reconnecting.
+func wantHeldBack(t *testing.T, locks *pawl.Client, name string) {
+	t.Helper()
+	testkit.Eventually(t, "a refusal that names the restart", func() bool {
+		err := cycle(t, locks, name)
+		if err == nil {
+			t.Fatal("VIOLATION: the name was granted while its lost lease lasts")
+		}
+		return errors.Is(err, pawl.ErrUnavailable) && strings.Contains(err.Error(), "restarted and lost data")
+	})
+}
+
+func wantNoWait(t *testing.T, locks *pawl.Client) {
+	t.Helper()
+	n := 0
+	testkit.Eventually(t, "a lock", func() bool {
+		n++
+		err := cycle(t, locks, fmt.Sprint("free:", n))
+		if strings.Contains(fmt.Sprint(err), "restarted") {
+			t.Fatal(err)
+		}
+		return err == nil
+	})
+}
+
+// cutOffHolder returns a lease whose holder will not hear of a restart.
+func cutOffHolder(t *testing.T, s *redistest.Server, open opener, ttl time.Duration) *pawl.Lease {
+	link := testkit.StartProxy(t, s.Addr)
+	behind := *s
+	behind.Addr, behind.URL = link.Addr, "redis://"+link.Addr
+	lease := hold(t, locksOver(t, open(t, &behind), ttl), "report")
+	link.Refuse(true)
+	link.Cut()
+	t.Cleanup(func() { link.Refuse(false) })
+	return lease
+}
+
+func TestGrantsWaitAfterARestartThatLostAHold(t *testing.T) {
+	eachWay(t, func(t *testing.T, open opener) {
+		const ttl = 10 * time.Second
+		s := redistest.Start(t)
+		b := locksOver(t, open(t, s), time.Second) // Its own TTL is shorter.
+		lease := cutOffHolder(t, s, open, ttl)
+		if err := cycle(t, b, "report"); !errors.Is(err, pawl.ErrHeld) {
+			t.Fatalf("before the restart: %v", err)
+		}
+
+		s.Restart()
+		wantHeldBack(t, b, "report")
+		wantHeldBack(t, locksOver(t, open(t, s), time.Second), "report") // a new process
+
+		hold(t, b, "report")
+		if lease.Err() == nil {
+			t.Error("VIOLATION: two holders")
+		}
+	})
+}
+
+// A new process has loaded the scripts, and knows nothing of the loss.
+func TestRestartIsNoticedAlthoughTheScriptsAreLoaded(t *testing.T) {
+	eachWay(t, func(t *testing.T, open opener) {
+		s := redistest.Start(t)
+		b := locksOver(t, open(t, s), time.Minute)
+		must(t, "the first lock", cycle(t, b, "any"))
+		s.Restart()
+		cycle(t, locksOver(t, open(t, s), time.Minute), "any")
+		wantHeldBack(t, b, "report")
+	})
+}
+
+func TestGrantsWaitAfterARestartFromAnOldSnapshot(t *testing.T) {
+	t.Parallel()
+	for name, use := range map[string]func(*pawl.Client) error{
+		"a token of the clock": func(c *pawl.Client) error { return cycle(t, c, "any") },
+		"a token of the name": func(c *pawl.Client) error {
+			return c.RWMutex("shared").TryDo(t.Context(), func(context.Context) error { return nil })
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := redistest.Start(t)
+			b := locksOver(t, ways["Redisson"](t, s), time.Minute)
+			must(t, "the first lock", cycle(t, b, "any"))
+			s.Do("SAVE")
+			must(t, "the second lock", use(b))
+			s.Restart()
+			wantHeldBack(t, b, "report")
+		})
+	}
+}
+
+func TestProcessThatHasOnlyConnectedNoticesTheLoss(t *testing.T) {
+	t.Parallel()
+	s := redistest.Start(t)
+	cutOffHolder(t, s, ways["Open"], time.Minute)
+	b := locksOver(t, ways["Open"](t, s), time.Minute)
+	s.Restart()
+	wantHeldBack(t, b, "report")
+}
+
+func TestLongTTLWaitsFor30Seconds(t *testing.T) {
+	t.Parallel()
+	s := redistest.Start(t)
+	b := locksOver(t, ways["Open"](t, s), time.Hour)
+	must(t, "the first lock", cycle(t, b, "any"))
+	s.Restart()
+	wantHeldBack(t, b, "report")
+	hold(t, b, "report") // within testkit.Timeout
+}
+
+func TestNoWaitWithoutALoss(t *testing.T) {
+	for name, c := range map[string]struct {
+		args  []string
+		event func(s *redistest.Server)
+	}{
+		"a restart from its snapshot": {nil, func(s *redistest.Server) { s.Do("SAVE"); s.Restart() }},
+		"an append-only file":         {[]string{"--appendonly", "yes", "--appendfsync", "always"}, (*redistest.Server).Restart},
+		"FLUSHDB":                     {nil, func(s *redistest.Server) { s.Do("FLUSHDB") }},
+		"FLUSHALL and SCRIPT FLUSH":   {nil, func(s *redistest.Server) { s.Do("FLUSHALL"); s.Do("SCRIPT", "FLUSH") }},
+		"no INFO":                     {[]string{"--user", "default", "on", "nopass", "~*", "&*", "+@all", "-info"}, (*redistest.Server).Restart},
+	} {
+		t.Run(name, func(t *testing.T) {
+			eachWay(t, func(t *testing.T, open opener) {
+				s := redistest.Start(t, c.args...)
+				locks := locksOver(t, open(t, s), time.Minute)
+				must(t, "the first start", cycle(t, locks, "any"))
+				c.event(s)
+				wantNoWait(t, locks)
+			})
+		})
+	}
+}
+
+func TestGrantsWaitAtANodeThatHasRestartedEmpty(t *testing.T) {
+	t.Parallel()
+	c := redistest.NewCluster(t, 3, false, 60_000)
+	nodes := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{c.Primaries[1].Addr}})
+	defer nodes.Close()
+	clients := []*pawl.Client{locksOver(t, locktest.Open(t, c.URL, nil), time.Minute), locksOver(t, goredis.New(nodes, nil), time.Minute)}
+	for _, locks := range clients {
+		must(t, "a lock", errors.Join(cycle(t, locks, "a"), cycle(t, locks, "b")))
+	}
+
+	_, restarted := c.Slot("a")
+	restarted.Restart()
+	for _, locks := range append(clients, locksOver(t, locktest.Open(t, c.URL, nil), time.Minute)) {
+		wantHeldBack(t, locks, "a")
+		must(t, "a lock on another node", cycle(t, locks, "b"))
+	}
+}
+
+// The Sentinels do not notice so short a failure, and the replicas copy the empty primary.
+func TestGrantsWaitAtAPrimaryThatHasRestartedBeforeAFailover(t *testing.T) {
+	t.Parallel()
+	s := locktest.SteadySentinel(t)
+	locks := locksOver(t, locktest.Open(t, s.URL, nil), time.Minute)
+	hold(t, locks, "any").Unlock()
+	s.Primary().Restart()
+	wantHeldBack(t, locks, "report")
+}
+
+func TestWritableReplicaGrantsNothingUntilItIsPromoted(t *testing.T) {
+	t.Parallel()
+	_, replicas := withReplicas(t, 1)
+	replicas[0].Do("CONFIG", "SET", "replica-read-only", "no")
+	locks := locksOver(t, ways["go-redis"](t, replicas[0]), time.Minute)
+	err := cycle(t, locks, "report")
+	if !errors.Is(err, pawl.ErrUnavailable) || !strings.Contains(err.Error(), "writable replica") {
+		t.Fatalf("%sat a replica: %v", testkit.ViolationIf(err == nil), err)
+	}
+	replicas[0].Do("REPLICAOF", "NO", "ONE")
+	must(t, "after the promotion", cycle(t, locks, "report"))
+}
