@@ -38,13 +38,16 @@ const (
 
 	shortRetention = "short-retention" // records.Options.Retention
 
-	noMerging  = "no-merging" // these four are options of the Redis drivers
-	noMessages = "no-messages"
-	fenced     = "fenced"
-	replicas   = "replicas"
-	oddOnly    = "odd-only" // only every other process has the first two
-	pooled     = "pooled"   // the client library has a pool of connections, like go-redis
-	proxied    = "proxied"  // the server says that it is a proxy
+	noMerging   = "no-merging" // these four are options of the Redis drivers
+	noMessages  = "no-messages"
+	fenced      = "fenced"
+	replicas    = "replicas"
+	oddOnly     = "odd-only"    // only every other process has the first two
+	pooled      = "pooled"      // the client library has a pool of connections, like go-redis
+	proxied     = "proxied"     // the server says that it is a proxy
+	cache       = "cache"       // the server says that it evicts keys with a TTL
+	oneReplica  = "one-replica" // the server has so many replicas
+	twoReplicas = "two-replicas"
 
 	skewedClocks = "skewed-clocks" // the clocks of a quorum's members differ from the start
 	wholeNames   = "whole-names"   // an eviction deletes all keys of a name at all members
@@ -54,7 +57,7 @@ var (
 	allKinds = []workload.Kind{workload.Exclusive, workload.Fair, workload.Read, workload.Write, workload.Permits,
 		workload.Leader, workload.Once}
 	quorumKinds  = []workload.Kind{workload.Exclusive, workload.Read, workload.Write, workload.Permits, workload.Once}
-	redisOptions = []string{noMerging, noMessages, oddOnly, pooled, proxied}
+	redisOptions = []string{noMerging, noMessages, oddOnly, pooled, proxied, cache, oneReplica, twoReplicas}
 
 	discard = slog.New(slog.DiscardHandler)
 )
@@ -73,7 +76,7 @@ var backends = []*backend{
 		newServer: redisWith(plainLayout), traits: plainTraits},
 	{name: "redlock-memory", kinds: quorumKinds, quorum: true, newServer: newMemoryServer, traits: memoryTraits},
 	{name: "redlock-redis", kinds: quorumKinds, quorum: true,
-		options:   []string{noMerging, noMessages, pooled, skewedClocks, wholeNames},
+		options:   []string{noMerging, noMessages, pooled, cache, skewedClocks, wholeNames},
 		newServer: redisWith(ownLayout), traits: redisTraits},
 }
 

@@ -34,6 +34,7 @@ var faults = []*fault{
 	{name: "restart", appliesTo: is[*redisServer], inject: restart},
 	{name: "restart-empty", inject: restartEmpty},
 	{name: "evict", inject: evict},
+	{name: "evict-from-cache", appliesTo: is[*redisServer], inject: evictFromCache},
 	{name: "step-clock", appliesTo: is[clocked], inject: stepClock},
 	{name: "maxmemory", lasting: true, appliesTo: is[*redisServer], inject: fillMemory},
 	{name: "lagging-replica", lasting: true, appliesTo: is[*redisServer], inject: lagReplica},
@@ -104,9 +105,24 @@ func restartEmpty(w *world, f *workload.Fault) {
 		effect = workload.MemberEmptied
 	}
 	end := w.runner.Disturb(workload.Disturbance{Effect: effect, Server: f.Server})
-	defer end()
 	w.servers[f.Server].restartEmpty()
 	w.votes.recordEmptied(f.Server)
+	end()
+
+	if is[*redisServer](w.servers[f.Server]) && !w.backend.quorum { // Its drivers grant nothing for a while.
+		defer w.runner.Disturb(workload.Disturbance{Effect: workload.Unreachable, Server: f.Server})()
+		task.Sleep(w.runner.Context(), longestHoldBack)
+	}
+}
+
+// longestHoldBack is the wait after a restart of Redis, and the second by which its uptime can be wrong.
+const longestHoldBack = 31 * time.Second
+
+// evictFromCache reports no disturbance, so that every check applies as if nothing had been evicted.
+func evictFromCache(w *world, f *workload.Fault) {
+	for _, s := range w.servers {
+		s.(*redisServer).evictLocks(f.Pick)
+	}
 }
 
 func evict(w *world, f *workload.Fault) {
@@ -132,8 +148,12 @@ func stepClock(w *world, f *workload.Fault) {
 func fillMemory(w *world, f *workload.Fault) { w.impair(f, w.servers[f.Server].(*redisServer).Fill) }
 
 func lagReplica(w *world, f *workload.Fault) {
-	if w.program.Has(replicas) {
-		w.impair(f, w.servers[f.Server].(*redisServer).Lag)
+	switch s := w.servers[f.Server].(*redisServer); {
+	case w.program.Has(replicas), s.Replicas > 1:
+		w.impair(f, s.Lag)
+	case s.Replicas == 1: // The locks must go on.
+		defer s.Lag()()
+		w.await(f)
 	}
 }
 

@@ -36,7 +36,9 @@ func (w *world) findLeaks() []workload.Violation {
 	w.update(func() { before = w.requests })
 	task.Sleep(ctx, quietTime)
 	w.update(func() { after = w.requests })
-	if after > before && !is[*recordServer](w.servers[0]) { // its drivers clean up in the background
+	redis, _ := w.servers[0].(*redisServer)
+	cleansUp := is[*recordServer](w.servers[0]) || redis != nil && redis.Cache // in the background
+	if after > before && !cleansUp {
 		report("request-leak", "idle clients sent %d requests in %v", after-before, quietTime)
 	}
 

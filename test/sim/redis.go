@@ -35,6 +35,14 @@ func redisWith(layout layout) func(*world, int) server {
 	return func(w *world, index int) server {
 		model := redismodel.New(fmt.Sprint("server", index), func(text string) { w.runner.Abort("redis", "%s", text) })
 		model.Proxy = w.program.Has(proxied)
+		// Clients that keep no backups must not share a cache with those that do.
+		model.Cache = w.program.Has(cache) && !w.program.Has(proxied) && !w.program.Has(noMerging)
+		switch {
+		case w.program.Has(twoReplicas):
+			model.Replicas = 2
+		case w.program.Has(oneReplica):
+			model.Replicas = 1
+		}
 		if skew := maxSkew(w.program); skew > 0 {
 			random := rand.New(rand.NewPCG(w.program.Seed, uint64(index)))
 			model.StepClock(time.Duration(random.Int64N(int64(skew))))
@@ -79,7 +87,7 @@ func (s *redisServer) restartEmpty() { s.RestartEmpty() }
 func (s *redisServer) keysOf(name string) []string {
 	var keys []string
 	for _, key := range s.Keys() {
-		if strings.Contains(key.Name, name) && !strings.Contains(key.Name, name+"@") {
+		if strings.Contains(key.Name, name) && !strings.Contains(key.Name, name+"@") && (key.Expires || !s.Cache) {
 			keys = append(keys, key.Name)
 		}
 	}
@@ -98,9 +106,31 @@ func (s *redisServer) evict(name string, pick int) {
 	s.Do(wire.Command{Name: "DEL", Keys: keys})
 }
 
+// evictLocks deletes keys of locks, results and ticks in pawl's own layout, which a cache has backups of. pick chooses a
+// part of them.
+func (s *redisServer) evictLocks(pick int) {
+	var keys []string
+	for i, key := range s.Keys() {
+		backedUp := strings.HasPrefix(key.Name, "pawl:{") && (strings.HasSuffix(key.Name, "}") || strings.HasSuffix(key.Name, "}:holds"))
+		if s.Cache && backedUp && (i+pick)%(pick%3+1) == 0 {
+			keys = append(keys, key.Name)
+		}
+	}
+	if keys != nil {
+		s.world.runner.Logf("the keys %s are evicted", keys)
+		s.Do(wire.Command{Name: "DEL", Keys: keys})
+	}
+}
+
 // permanent implements expiring.
 func (s *redisServer) permanent() string {
 	keys := slices.DeleteFunc(s.Keys(), func(key redismodel.Key) bool {
+		if lock, isBackup := strings.CutPrefix(key.Name, "pawl:backups:"); isBackup { // A sweep finds it by the index.
+			return s.Do(wire.Command{Name: "ZSCORE", Keys: []string{"pawl:backups"}, Args: []string{lock}}).Value != nil
+		}
+		if key.Name == "pawl:backups" {
+			return s.Cache
+		}
 		// The other layouts keep counters, and what Redisson itself never expires.
 		return key.Expires || s.layout != ownLayout && (key.Type == "string" || strings.HasSuffix(key.Name, ":timeout"))
 	})

@@ -3,7 +3,7 @@
 // server instead.
 //
 // It has the commands and options that pawl uses, and their close relatives. It reports any other one to
-// [Server.OnProblem]. It has no Cluster, replication, ACL or persistence. Its Lua is gopher-lua, which converts a
+// [Server.OnProblem]. It has no Cluster, failover, ACL or persistence. Its Lua is gopher-lua, which converts a
 // large number to text without the exponent that Redis would write.
 package redismodel
 
@@ -24,6 +24,10 @@ type Server struct {
 	OnProblem func(text string)
 	// Proxy makes INFO describe a proxy in front of shards.
 	Proxy bool
+	// Cache makes INFO describe a memory limit with the policy volatile-lru. Nothing is evicted by itself.
+	Cache bool
+	// Replicas is how many INFO lists. They have no data, and only respond to WAIT.
+	Replicas int
 
 	mu            sync.RWMutex // with a Mutex, at which the simulator switches goroutines, String would change a run
 	name          string
@@ -31,6 +35,9 @@ type Server struct {
 	scripts       map[string]bool // by hash
 	subscriptions []*Subscription
 	restarts      int
+	loaded        int // keys, at the last restart
+	written       int // commands: the offset of the replication
+	acknowledged  int // that offset when the replicas began to lag
 	started       time.Time
 	offset        time.Duration // of its clock
 	now           time.Time     // frozen during a command
@@ -92,6 +99,7 @@ func (s *Server) RestartEmpty() {
 func (s *Server) restartLocked() {
 	clear(s.scripts)
 	s.restarts++
+	s.loaded = len(s.liveKeys())
 	s.started = s.now
 	for _, sub := range s.subscriptions {
 		sub.OnDrop()
@@ -113,9 +121,14 @@ func (s *Server) Fill() (end func()) {
 	return func() { s.update(func() { s.full-- }) }
 }
 
-// Lag keeps the server's replica from confirming writes until end is called.
+// Lag keeps the server's replicas from confirming writes until end is called.
 func (s *Server) Lag() (end func()) {
-	s.update(func() { s.lagging++ })
+	s.update(func() {
+		if s.lagging == 0 {
+			s.acknowledged = s.written
+		}
+		s.lagging++
+	})
 	return func() { s.update(func() { s.lagging-- }) }
 }
 
