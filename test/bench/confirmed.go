@@ -73,7 +73,7 @@ func (r *report) measureConfirmed(ctx context.Context, o *options, plan *bench.P
 		rounds[c] = append(rounds[c], rate)
 		r.confirmed.rates[c] = median(rounds[c])
 	}
-	return nil
+	return r.measureEvicting(ctx, s)
 }
 
 func confirmedCases() (all []confirmedCase) {
@@ -152,7 +152,10 @@ func (c confirmedCase) measure(ctx context.Context, addr string) (float64, error
 }
 
 func (c confirmedCase) openDriver(ctx context.Context, client *redis.Client) (driver.Driver, error) {
-	opts := &redislock.Options{Replicas: c.replicas}
+	opts := &redislock.Options{} // One replica confirms by default.
+	if c.replicas == 0 {
+		opts.Replicas = -1
+	}
 	if c.client == pawlGoRedis {
 		return goredis.New(client, opts), nil
 	}

@@ -81,7 +81,7 @@ func main() {
 	flag.StringVar(&o.trouble, "trouble", "",
 		"count what clients send to a backend in trouble, and replace that section in this page; - prints it")
 	flag.StringVar(&o.confirmed, "confirmed", "",
-		"measure Redis locks that a replica confirms, and replace that section in this page; - prints it")
+		"measure Redis locks that a replica confirms or that have backups, and replace those sections in this page; - prints it")
 	flag.StringVar(&o.types, "types", "",
 		"measure semaphores, read-write locks and fair locks, and replace that section in this page; - prints it")
 	flag.BoolVar(&o.counts, "counts", false,

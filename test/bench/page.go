@@ -138,6 +138,7 @@ func (r *report) values() map[string]any {
 
 		"Takeover": r.takeoverTable(),
 
+		"Evicting":  r.evictingTable(),
 		"Confirmed": r.confirmedTable(), "ConfirmedLength": confirmedLength.Seconds(), "OtherMachine": r.otherMachine,
 		"ConfirmedRoundTrip": fmt.Sprintf("%.1f ms", r.confirmed.roundTrip.Seconds()*1000),
 	}

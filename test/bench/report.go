@@ -58,6 +58,7 @@ type report struct {
 	takeover map[string]float64
 
 	confirmed    confirmedResults
+	evicting     map[evictingCase]float64
 	otherMachine string // this one, if the rest of the page is from another
 }
 

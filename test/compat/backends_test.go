@@ -3,6 +3,7 @@ package compat
 import (
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -38,6 +39,15 @@ var backends = []struct {
 			{"plain", "redis-plain", url, url + "?layout=plain"},
 			{"plain-fenced", "redis-plain-fenced", url, ""},
 		}
+	}},
+	{"redis-cache", func(t *testing.T) []layout {
+		return redisLayouts(redistest.Start(t, "--maxmemory", "100mb", "--maxmemory-policy", "volatile-lru").URL)
+	}},
+	{"redis-replica", func(t *testing.T) []layout {
+		primary := redistest.Start(t, "--repl-diskless-sync-delay", "0")
+		redistest.Start(t, "--replicaof", "127.0.0.1", strconv.Itoa(primary.Port()))
+		primary.InStep()
+		return redisLayouts(primary.URL)
 	}},
 	{"redis-cluster", func(t *testing.T) []layout {
 		url := redistest.NewCluster(t, 3, false, 60_000).URL
@@ -138,4 +148,13 @@ func kubeconfig(t *testing.T, cluster, token string) string {
 		"clusters: [{name: c, cluster: {" + cluster + "}}]\nusers: [{name: u, user: {token: '" + token + "'}}]\n"
 	must(t, os.WriteFile(file, []byte(text), 0o600))
 	return file
+}
+
+// redisLayouts returns one of each layout on a server.
+func redisLayouts(url string) []layout {
+	return []layout{
+		{"default", "redis", url, url},
+		{"redisson", "redis", url + "?layout=redisson", url + "?layout=redisson"},
+		{"plain", "redis-plain", url, url + "?layout=plain"},
+	}
 }
