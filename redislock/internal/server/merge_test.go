@@ -86,7 +86,13 @@ func (c *probedClient) Do(ctx context.Context, cmd wire.Command) wire.Result {
 }
 
 func (*probedClient) Pipeline(_ context.Context, _ string, cmds []wire.Command) []wire.Result {
-	return slices.Repeat([]wire.Result{{Reply: wire.Reply{Value: "1"}}}, len(cmds))
+	results := make([]wire.Result, len(cmds))
+	for i, cmd := range cmds {
+		if cmd.Script != "" {
+			results[i].Value = "1"
+		}
+	}
+	return results
 }
 
 // Each timeout makes the findings of the probe too old. If requests were then sent one by one, an overload would cause

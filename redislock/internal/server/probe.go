@@ -106,20 +106,19 @@ func (s *Server) awaitProbe(ctx context.Context, key string) error {
 	}
 }
 
-// renewStatus waits for a probe that begins after the call, of the server that has the key of a request.
-func (s *Server) renewStatus(ctx context.Context, key string, deadline time.Time) error {
-	ctx, cancel := context.WithDeadline(ctx, deadline)
+// renewStatus follows an attempt of x that has cast doubt on the status of its server. It waits for a probe that begins
+// after the call, unless one has found another run of the server by then.
+func (s *Server) renewStatus(ctx context.Context, x *exchange) error {
+	ctx, cancel := context.WithDeadline(ctx, x.deadline)
 	defer cancel()
-	key = s.probeKeyFor(key)
 
-	run, started := s.startProbe(key, statusOnly)
-	if !started {
-		if err := s.awaitRun(ctx, run); err != nil {
+	for probes := 0; probes < 2 && s.shards.of(x.Keys[0]).current().runID == x.runID; probes++ {
+		run, started := s.startProbe(s.probeKeyFor(x.Keys[0]), statusOnly)
+		if err := s.awaitRun(ctx, run); err != nil || started {
 			return err
 		}
-		run, _ = s.startProbe(key, statusOnly)
 	}
-	return s.awaitRun(ctx, run)
+	return nil
 }
 
 // awaitRun waits for the end of a probe. Its errors say that the caller's own request was not applied.

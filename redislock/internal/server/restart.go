@@ -139,8 +139,9 @@ func leadingNumber(text string) int64 {
 // mayGrant returns why the server of x must grant nothing now, or nil. It blocks only for a writable replica.
 func (s *Server) mayGrant(ctx context.Context, x *exchange) error {
 	key := x.Keys[0]
-	if s.shards.of(key).current().writableReplica {
-		if err := s.renewStatus(ctx, key, x.deadline); err != nil {
+	if st := s.shards.of(key).current(); st.writableReplica {
+		x.runID = st.runID
+		if err := s.renewStatus(ctx, x); err != nil {
 			return err
 		}
 	}

@@ -31,9 +31,12 @@ if redis.call('EXISTS', k.bar, k.lock) > 0 then
 end
 
 -- A hold that the server has evicted is not restored, since another client may have had the lock meanwhile. Its holder is
--- told, and pawl's clients wait until its deadline.
+-- told, and pawl's clients wait until its deadline. A client without backups leaves that of a hold which it releases for
+-- another process, but it bars the value.
 local evicted = backups and backups.list(k.lock)[1]
-if evicted and evicted.id ~= value then return held(evicted.left, evicted.id) end
+if evicted and evicted.id ~= value and redis.call('EXISTS', string.sub(k.bar, 1, -#value - 1) .. evicted.id) == 0 then
+  return held(evicted.left, evicted.id)
+end
 
 if not redis.call('SET', k.lock, value, 'NX', 'PX', ttl) then return held(0) end
 script.primary, script.replicated = true, false

@@ -49,8 +49,8 @@ if kind == 'permits' then
 elseif (kind == 'exclusive' or kind == 'read') and redis.call('HLEN', k.lock) <= 10000 then
   readLock()
 end
-for _, record in ipairs(script.index and import('missing').list(k.lock) or {}) do
-  add(record[1], (string.gsub(record.id, ':write$', '')), record.left)
+for _, record in ipairs(script.index and import('missing').list(k) or {}) do
+  add(record[1], record.owner, record.left)
 end
 
 local waiters, count = {}, 0

@@ -5,6 +5,16 @@ local evicted = {}
 
 local function isShare(record) return record[1] == 'limit' end
 
+-- unreleased returns the records of a lock. A client without backups leaves that of a hold which it releases for another
+-- process, but it bars the ID.
+local function unreleased(lock)
+  local records = {}
+  for _, record in ipairs(backups.list(lock)) do
+    if not import('queue').barred({deadlines = lock .. ':due'}, record.id) then records[#records + 1] = record end
+  end
+  return records
+end
+
 -- saveMutex backs up a mutex, an election or a once that lasts ttl ms. id is its owner, or "done" for a result.
 function evicted.saveMutex(lock, id, ttl) backups.replace(lock, id, ttl, redis.call('HGETALL', lock)) end
 
@@ -51,7 +61,7 @@ end
 -- restore restores what is missing of k.lock, and of k.expiries if k has that.
 function evicted.restore(k)
   if redis.call('EXISTS', k.lock) == 0 then
-    local records = backups.list(k.lock)
+    local records = unreleased(k.lock)
     if records[1] then restoreLock(k.lock, records) end
   elseif k.expiries and redis.call('EXISTS', k.expiries) == 0 then
     if (tonumber(redis.pcall('HGET', k.lock, 'used') or '') or 0) > 0 then restoreExpiries(k) end
@@ -62,7 +72,7 @@ end
 -- restores nothing, since the user may only be allowed to read.
 function evicted.inspect(lock)
   local holds, limit = {}, 0
-  for _, record in ipairs(backups.list(lock)) do
+  for _, record in ipairs(unreleased(lock)) do
     local fields, id = {}, record.id
     for i = 1, #record, 2 do fields[record[i]] = record[i + 1] end
     if isShare(record) then

@@ -13,21 +13,24 @@ function missing.save(lock, field, ttl, kind)
   save(lock, field, ttl, {kind})
 end
 
--- list returns the records of the holds that the lock lacks.
-function missing.list(lock)
+-- list returns the records of the holds that the lock lacks, each with its owner. A client without backups leaves that of
+-- a hold which it releases for another process, but it bars the ID.
+function missing.list(k)
   local records = {}
-  for _, record in ipairs(backups.list(lock)) do
-    if redis.pcall('HEXISTS', lock, record.id) ~= 1 then records[#records + 1] = record end
+  for _, record in ipairs(backups.list(k.lock)) do
+    record.owner = string.gsub(record.id, ':write$', '')
+    local gone = redis.pcall('HEXISTS', k.lock, record.id) ~= 1
+    if gone and not import('queue').barred(k, record.owner) then records[#records + 1] = record end
   end
   return records
 end
 
 -- refusal returns the reply to a request of a kind, if a missing hold other than field conflicts with it.
 function missing.refusal(k, field, kind)
-  for _, record in ipairs(missing.list(k.lock)) do
+  for _, record in ipairs(missing.list(k)) do
     local reads = record[1] == 'read'
     if record.id ~= field and not (reads and kind == 'read') then
-      local who = import('holders').get(k, (string.gsub(record.id, ':write$', '')), reads)
+      local who = import('holders').get(k, record.owner, reads)
       return import('refusal').held(record.left, import('now').ms + math.min(record.left, poll), 0, record.id, who)
     end
   end
