@@ -6,7 +6,7 @@ local n = #ARGV - 6 -- besides the IDs: their number, ttl, wait, who, and the pr
 local flags = ARGV[n + 5]
 local index = (flags == 'c1b' or flags == 'c1bw') and KEYS[5 * n + 1] -- see lib/backups.lua
 if (flags == 'c1' or flags == 'c1w' or index) and #KEYS == 5 * n + (index and 2 or 1) and ARGV[1] + 0 == n then
-  local backups, listed, deadline, record = {}, {}, nil, nil
+  local backups, listed, deadline, record = index and {}, index and {}, nil, nil
   for i = 1, index and n or 0 do backups[i] = index .. ':' .. KEYS[5 * i - 4] end
 
   -- One command checks all names, unless one occurs twice: its second request must see the first one's hold.
@@ -21,15 +21,19 @@ if (flags == 'c1' or flags == 'c1w' or index) and #KEYS == 5 * n + (index and 2 
       keys[3 * i - 1] = KEYS[5 * i - 3]
       keys[3 * i] = KEYS[5 * i - 2]
     end
-    allFree = not twice and call('EXISTS', unpack(keys)) == 0 and not (index and call('EXISTS', unpack(backups)) ~= 0)
+    for i = 1, index and n or 0 do keys[3 * n + i] = backups[i] end
+    allFree = not twice and call('EXISTS', unpack(keys)) == 0
     settled = {}
   end
 
   local clock, ttl, who, left, stamp = KEYS[#KEYS], ARGV[n + 2], ARGV[n + 4], n, nil
   for i = 1, n do
     local lock = KEYS[5 * i - 4]
-    local existing = allFree and 0 or call('EXISTS', lock, KEYS[5 * i - 3], KEYS[5 * i - 2])
-    if existing == 0 and (allFree or not index or call('EXISTS', backups[i]) == 0) then
+    local deadlines, token = KEYS[5 * i - 3], KEYS[5 * i - 2]
+    local existing = allFree and 0 or index and call('EXISTS', lock, deadlines, token, backups[i]) or
+      call('EXISTS', lock, deadlines, token)
+    local withBackup = index and existing == 2 and n == 1 and call('EXISTS', deadlines, token) == 0
+    if existing == 0 then
       -- One token serves all requests, since their names differ. There is none if the server's clock was set back, or
       -- if the clock key is the application's.
       if not stamp then
@@ -45,13 +49,13 @@ if (flags == 'c1' or flags == 'c1w' or index) and #KEYS == 5 * n + (index and 2 
         end
         if index then
           deadline = string.format('%.0f', string.sub(stamp, 1, -4) + ttl)
-          record = deadline .. ' 3:who' .. #who .. ':' .. who
+          record = deadline .. ' 3:who' .. #who .. ':' .. who .. '0:' .. #stamp .. ':' .. stamp -- see lib/evicted.lua
         end
       end
       local owner = string.match(ARGV[i + 1], '^[^ ]*') -- see request.acquire
       if call('HSET', lock, owner, stamp, 'who', who) == 2 and call('PEXPIRE', lock, ttl) == 1 then
         if index then
-          redis.call('HSET', backups[i], owner, record .. #owner .. ':' .. owner .. #stamp .. ':' .. stamp)
+          redis.call('HSET', backups[i], owner, record)
           listed[#listed + 1] = deadline
           listed[#listed + 1] = lock
         end
@@ -60,7 +64,7 @@ if (flags == 'c1' or flags == 'c1w' or index) and #KEYS == 5 * n + (index and 2 
       else
         call('DEL', lock)
       end
-    elseif existing == 1 and n == 1 and ARGV[4] == '' and call('HLEN', lock) == 2 then
+    elseif (existing == 1 or withBackup) and n == 1 and ARGV[4] == '' and call('HLEN', lock) == 2 then
       -- Only the lock exists, so nobody waits or is barred. A mutex has its owner and then "who", or the reverse.
       local all = redis.call('HGETALL', lock)
       local owner, field, description = all[1], all[3], all[4]
@@ -71,6 +75,6 @@ if (flags == 'c1' or flags == 'c1w' or index) and #KEYS == 5 * n + (index and 2 
       end
     end
   end
-  if listed[1] then redis.call('ZADD', index, unpack(listed)) end
+  if index and listed[1] then redis.call('ZADD', index, unpack(listed)) end
   if left == 0 then return ARGV[n + 6] .. ' ' .. stamp end
 end

@@ -5,13 +5,16 @@ local n = (#ARGV - 3) / 2 -- besides the IDs and tokens: their number, and the p
 local flags = ARGV[#ARGV - 1]
 local index = flags == 'r1b' and KEYS[5 * n + 1] -- see lib/backups.lua
 if (flags == 'r1' or index) and #KEYS == 5 * n + (index and 2 or 1) and ARGV[1] + 0 == n then
-  local released, locks = 0, {}
+  local released = 0
   if n == 1 then
-    if call('EXISTS', KEYS[2]) == 0 and call('HGET', KEYS[1], ARGV[2]) == ARGV[3] and call('DEL', KEYS[1]) == 1 then
-      released, locks[1] = 1, KEYS[1]
+    local lock = KEYS[1]
+    if call('EXISTS', KEYS[2]) == 0 and call('HGET', lock, ARGV[2]) == ARGV[3] and
+      type(index and call('DEL', lock, index .. ':' .. lock) or call('DEL', lock)) == 'number' then
+      released = 1
+      if index then redis.call('ZREM', index, lock) end
     end
   else
-    local deadlines, seen, results = {}, {}, {}
+    local deadlines, locks, seen, results = {}, {}, {}, {}
     for i = 1, n do deadlines[i] = KEYS[5 * i - 3] end
     local nobodyWaits = call('EXISTS', unpack(deadlines)) == 0
     for i = 1, n do
@@ -23,16 +26,13 @@ if (flags == 'r1' or index) and #KEYS == 5 * n + (index and 2 or 1) and ARGV[1] 
         results[i] = 1
       end
     end
-    if #locks > 0 and type(call('DEL', unpack(locks))) == 'number' then
-      released = #locks
+    local held = #locks
+    for i = 1, index and held or 0 do locks[held + i] = index .. ':' .. locks[i] end
+    if held > 0 and type(call('DEL', unpack(locks))) == 'number' then
+      released = held
       settled = results
+      if index then redis.call('ZREM', index, unpack(locks, 1, held)) end
     end
-  end
-  if index and released > 0 then
-    local backups = {}
-    for i = 1, released do backups[i] = index .. ':' .. locks[i] end
-    redis.call('DEL', unpack(backups))
-    redis.call('ZREM', index, unpack(locks))
   end
   if released == n then
     local id = ARGV[#ARGV]

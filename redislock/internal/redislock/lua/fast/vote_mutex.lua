@@ -80,8 +80,7 @@ if flags == 'c1' or index then
         if index then
           local deadline = string.format('%.0f', math.floor(now / 1000) + ttl)
           redis.call('ZADD', index, deadline, lock)
-          redis.call('HSET', backup, owner,
-            deadline .. ' 3:who' .. #who .. ':' .. who .. #owner .. ':' .. owner .. #first .. ':' .. first)
+          redis.call('HSET', backup, owner, deadline .. ' 3:who' .. #who .. ':' .. who .. '0:' .. #first .. ':' .. first)
         end
         results[i] = 'vote ' .. first .. ' ' .. last .. tail
         voted = voted + 1

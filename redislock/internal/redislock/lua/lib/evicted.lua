@@ -10,6 +10,7 @@ local function isShare(record) return record[1] == 'limit' end
 local function unreleased(lock)
   local records = {}
   for _, record in ipairs(backups.list(lock)) do
+    if record[3] == '' then record[3] = record.id end -- The fast paths use one record for all their names.
     if not import('queue').barred({deadlines = lock .. ':due'}, record.id) then records[#records + 1] = record end
   end
   return records
