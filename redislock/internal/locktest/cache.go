@@ -16,6 +16,7 @@ const CacheSize = 16 << 20
 
 // MakeCache gives a server a memory limit and a maxmemory-policy.
 func MakeCache(s *redistest.Server, policy string) *redistest.Server {
+	s.Do("CONFIG", "SET", "lfu-log-factor", "1000000") // An entry that was read once counts as much as a lock.
 	s.Do("CONFIG", "SET", "maxmemory-policy", policy)
 	s.Do("CONFIG", "SET", "maxmemory", strconv.Itoa(CacheSize))
 	return s
@@ -34,13 +35,15 @@ func EvictAll(t testing.TB, caches ...*redistest.Server) {
 	}
 }
 
-// TurnOver writes as many bytes of entries with a TTL as a cache holds. tag is their hash tag, which selects a node.
+// TurnOver writes and reads as many bytes of entries with a TTL as a cache holds. tag is their hash tag, which selects a node.
 func TurnOver(s *redistest.Server, tag string) {
 	const perScript, size = 64, 4096
 	for range CacheSize / size / perScript {
 		s.Command("EVAL", `local time = redis.call('TIME')
 			for i = 1, ARGV[1] do
-				redis.call('SET', KEYS[1] .. time[1] .. time[2] .. ':' .. i, string.rep('x', ARGV[2]), 'EX', '604800')
+				local key = KEYS[1] .. time[1] .. time[2] .. ':' .. i
+				redis.call('SET', key, string.rep('x', ARGV[2]), 'EX', '604800')
+				redis.call('STRLEN', key)
 			end`, "1", "cache:{"+tag+"}", strconv.Itoa(perScript), strconv.Itoa(size))
 	}
 }
