@@ -2,9 +2,11 @@ package zklock_test
 
 import (
 	"context"
-	"errors"
+	"fmt"
 	"net"
 	"path/filepath"
+	"regexp"
+	"strings"
 	"testing"
 	"time"
 
@@ -44,11 +46,20 @@ func unusedAddr(t *testing.T) string {
 	return addr
 }
 
-// openUntilDenied returns the error of Open. It retries, since a busy server may not finish a handshake in time.
-func openUntilDenied(t *testing.T, url string, timeout time.Duration) (err error) {
-	for end := time.Now().Add(testkit.Timeout); time.Now().Before(end) && !errors.Is(err, pawl.ErrDenied); {
+// unfinishedHandshake matches the line in the error of Open for a server that has not responded in time.
+var unfinishedHandshake = regexp.MustCompile(`127\.0\.0\.1:\d+: .*(i/o timeout|deadline exceeded|did not respond)`)
+
+// openError returns the error of Open, whatever its class. It retries only if a busy server has not finished a handshake.
+func openError(t *testing.T, url string, timeout time.Duration) (err error) {
+	t.Helper()
+	testkit.Retry(t, testkit.Timeout, "every server finishes a handshake", func() error {
 		_, err = zklock.Open(ctxFor(t, timeout), url, nil)
-	}
+		_, diagnosis, _ := strings.Cut(fmt.Sprint(err), "\n") // The first line has the timeout of Open itself.
+		if unfinishedHandshake.MatchString(diagnosis) {
+			return err
+		}
+		return nil
+	})
 	return err
 }
 
@@ -70,7 +81,7 @@ func TestRefusedCertificateIsDenied(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			err := openUntilDenied(t, "zks://"+location, time.Second)
+			err := openError(t, "zks://"+location, time.Second)
 			testkit.WantClass(t, "Open", err, pawl.ErrDenied, "certificate", "ca, cert and key")
 			wantIs(t, "Open waits for its context", err, context.DeadlineExceeded)
 		})
@@ -84,7 +95,7 @@ func TestRefusedCertificateIsDeniedAtHighLatency(t *testing.T) {
 	network := testkit.StartProxy(t, ca.Relay(server.Addr, "other.test", time.Hour))
 	network.Delay(200 * time.Millisecond)
 
-	err := openUntilDenied(t, "zks://"+network.Addr+"?ca="+ca.File, 2*time.Second)
+	err := openError(t, "zks://"+network.Addr+"?ca="+ca.File, 2*time.Second)
 	testkit.WantClass(t, "Open", err, pawl.ErrDenied, "certificate")
 }
 
