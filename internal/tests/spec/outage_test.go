@@ -197,6 +197,95 @@ func TestDenialOfOnlyItsMutexEndsASchedule(t *testing.T) {
 	}
 }
 
+// The node starts at noon, and requests no lock until midnight.
+func TestShortDenialAtTheFirstTickEndsNoSchedule(t *testing.T) {
+	for name, c := range map[string]struct {
+		denial time.Duration
+		runs   int64
+	}{"short": {3 * time.Second, 1}, "lasting": {35 * time.Second, 0}} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(t *world) {
+				locks, wire := t.process()
+				tick := time.Now().Truncate(24 * time.Hour).Add(24 * time.Hour)
+				time.Sleep(time.Until(tick) - 12*time.Hour)
+				var runs atomic.Int64
+				count := func(context.Context) error { runs.Add(1); return nil }
+				daily := locks.Schedule("x", 24*time.Hour).With(pawl.ScheduleOptions{SkipMissed: true})
+				ended := make(chan answer, 1)
+				go func() { ended <- answer{err: daily.Run(t.Context(), count)} }()
+
+				time.Sleep(time.Until(tick) - time.Second)
+				wire.all("Try", denial)
+				time.Sleep(time.Second + c.denial)
+				wire.heal()
+				time.Sleep(time.Minute)
+
+				want(t, "runs", runs.Load(), c.runs)
+				if c.runs == 0 {
+					wantIs(t, t.ended(ended).err, pawl.ErrDenied)
+				} else {
+					t.waits(ended)
+				}
+			})
+		})
+	}
+}
+
+// One outage is shorter than the TTL, so that no call returns its error.
+func TestOutageEndsADenial(t *testing.T) {
+	for name, loop := range map[string]func(context.Context, *pawl.Client) error{
+		"election": func(ctx context.Context, c *pawl.Client) error { return c.Election("x").Run(ctx, "", nothing) },
+		"schedule": func(ctx context.Context, c *pawl.Client) error { return c.Schedule("x", time.Hour).Run(ctx, nothing) },
+	} {
+		for _, outage := range []time.Duration{20 * time.Second, 32 * time.Second} {
+			t.Run(fmt.Sprint(name, " ", outage), func(t *testing.T) {
+				inWorld(t, func(t *world) {
+					c, wire := t.process()
+					if name == "election" {
+						leader, _ := t.process()
+						term, err := leader.Election("x").Campaign(t.Context(), "")
+						want(t, "the leader's error", err, nil)
+						defer term.Unlock()
+					}
+					ended := make(chan answer, 1)
+					go func() { ended <- answer{err: loop(t.Context(), c)} }()
+					time.Sleep(time.Hour - 15*time.Second)
+
+					wire.all("Try", denial)
+					time.Sleep(25 * time.Second)
+					wire.all("Try", fault{Never: true, Err: errCertain})
+					time.Sleep(outage)
+					wire.all("Try", denial)
+					time.Sleep(25 * time.Second)
+					t.waits(ended)
+
+					time.Sleep(10 * time.Second)
+					wantIs(t, t.ended(ended).err, pawl.ErrDenied)
+					wire.heal()
+				})
+			})
+		}
+	}
+}
+
+// The denial also keeps the cleanup of a request with an unknown outcome from ending.
+func TestDeniedCleanupIsNoOutage(t *testing.T) {
+	inWorld(t, func(t *world) {
+		c, wire := t.process()
+		ended := make(chan answer, 1)
+		go func() { ended <- answer{err: c.Schedule("x", time.Hour).Run(t.Context(), nothing)} }()
+		time.Sleep(time.Hour - time.Second)
+
+		wire.next("Try", fault{Lost: true})
+		for _, method := range []string{"Try", "Leave", "Release"} {
+			wire.all(method, denial)
+		}
+		time.Sleep(2 * time.Minute)
+		wantIs(t, t.ended(ended).err, pawl.ErrDenied)
+		wire.heal()
+	})
+}
+
 func TestDenialEndsALoopThatHasNeverWorked(t *testing.T) {
 	for name, loop := range loops {
 		t.Run(name, func(t *testing.T) {
