@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -18,6 +17,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/denial"
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/drivers/records"
 )
@@ -144,7 +144,7 @@ func transportError(err error) error {
 	if u, ok := errors.AsType[*url.Error](err); ok {
 		err = u.Err
 	}
-	if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
+	if denial.IsServerCertificate(err) {
 		return fmt.Errorf("kubelock: %w: %w: configure the cluster's certificate authority", driver.ErrDenied, err)
 	}
 	if errors.Is(err, http.ErrSchemeMismatch) {

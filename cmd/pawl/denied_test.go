@@ -49,6 +49,34 @@ func TestRefusedLoginEndsTheCommand(t *testing.T) {
 		wantRefused(t, server.URL+"?layout=shedlock", 77, "expired")
 	})
 
+	t.Run("a server without TLS", func(t *testing.T) {
+		t.Parallel()
+		for _, url := range []string{
+			strings.Replace(sqltest.StartPostgres(t).URL, "sslmode=disable", "sslmode=require", 1),
+			sqltest.StartMariaDB(t, "--skip-ssl").URL + "?tls=true",
+		} {
+			wantRefused(t, url, 77, "turns TLS off")
+			onFiles(t).expect(77, "turns TLS off", "seckill", "--backend", url)
+		}
+	})
+
+	t.Run("no privilege on the database", func(t *testing.T) {
+		t.Parallel()
+		server := sqltest.StartPostgres(t)
+		for _, statement := range []string{"CREATE ROLE app LOGIN PASSWORD 'pw'", "REVOKE CONNECT ON DATABASE postgres FROM PUBLIC"} {
+			if _, err := server.DB().Exec(statement); err != nil {
+				t.Fatal(err)
+			}
+		}
+		wantRefused(t, "postgres://app:pw@"+server.Addr+"/postgres?sslmode=disable", 77, "permission denied")
+	})
+
+	t.Run("an outage that quotes a refusal", func(t *testing.T) {
+		t.Parallel()
+		url := strings.Replace(sqltest.StartPostgres(t).URL, "/postgres?", "/authentication%20failed?", 1)
+		onURL(t, url).expect(69, "does not exist", "ls")
+	})
+
 	t.Run("PgBouncer", func(t *testing.T) {
 		t.Parallel()
 		server := sqltest.StartPostgres(t)

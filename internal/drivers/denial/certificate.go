@@ -1,4 +1,6 @@
-// Package denial recognizes the errors of client libraries that mean a refused login or certificate, which is no outage.
+// Package denial decides, for all drivers and commands, whether the error of a client library means a refused login or
+// certificate, which is no outage. It does not know the replies of Redis, etcd, S3 and Kubernetes to a login: only their own
+// drivers see those, and mark them with driver.ErrDenied.
 package denial
 
 import (
@@ -10,17 +12,27 @@ import (
 )
 
 // IsCertificate reports whether err says that either side of a TLS handshake has refused the other's certificate.
-func IsCertificate(err error) bool {
-	if has[*tls.CertificateVerificationError](err) {
-		return true
-	}
+func IsCertificate(err error) bool { return IsServerCertificate(err) || isClientCertificate(err) }
+
+// IsServerCertificate reports whether the client has refused the certificate of the server.
+func IsServerCertificate(err error) bool {
 	// Package tls does not wrap the error of a client's own verification, such as that for sslmode=verify-ca.
-	if has[x509.UnknownAuthorityError](err) || has[x509.CertificateInvalidError](err) || has[x509.HostnameError](err) {
-		return true
-	}
-	// It has no exported type for the alert of a server.
+	return has[*tls.CertificateVerificationError](err) ||
+		has[x509.UnknownAuthorityError](err) || has[x509.CertificateInvalidError](err) || has[x509.HostnameError](err)
+}
+
+// isClientCertificate reports whether the server has refused the certificate of the client. Package tls has no exported type
+// for that alert.
+func isClientCertificate(err error) bool {
 	op, ok := errors.AsType[*net.OpError](err)
 	return ok && op.Op == "remote error" && strings.Contains(op.Err.Error(), "certificate")
+}
+
+// IsGRPCCertificate is IsCertificate for gRPC, which keeps only the text of a failed attempt to connect.
+func IsGRPCCertificate(text string) bool {
+	beforeTLS := strings.Contains(text, "Error while dialing")    // Its text may have a host name that ends in "tls".
+	serverFailed := strings.Contains(text, "tls: internal error") // It cannot load its own certificate now.
+	return !beforeTLS && !serverFailed && (strings.Contains(text, "x509: ") || strings.Contains(text, "tls: "))
 }
 
 func has[E error](err error) bool {

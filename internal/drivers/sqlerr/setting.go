@@ -9,8 +9,6 @@ import (
 	sqldriver "database/sql/driver"
 	"errors"
 	"fmt"
-	"maps"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -29,7 +27,7 @@ func RejectedSetting(ctx context.Context, db *sql.DB, err error) error {
 	}
 	_, err = db.ExecContext(ctx, "SELECT 1")
 	confirmed := rejection(err)
-	if confirmed == nil || !allHostsReject(err) {
+	if confirmed == nil || !EveryHost(err, rejectsSetting) {
 		return nil
 	}
 	return fmt.Errorf("%w: the server rejects a setting (%w): remove or correct that parameter of the URL",
@@ -48,27 +46,10 @@ func rejection(err error) error {
 	return nil
 }
 
-// attemptedHost matches the port and the host with which pgx begins the error of an attempt to connect, as in
-// "[::1]:5432 (localhost): dial error". pgx exports neither.
-var attemptedHost = regexp.MustCompile(`\d+ \([^)]*\): `)
-
-// AttemptedHost identifies the host and the port of one of pgx's attempts to connect, given its error. It returns "" for a
-// name that could not be resolved.
-func AttemptedHost(attempt error) string { return attemptedHost.FindString(attempt.Error()) }
-
-// allHostsReject reports whether each host that pgx has tried rejects a setting. Otherwise the primary may be down, while a
-// standby that lags lacks a role. One attempt is enough for a host: the others may have used TLS, or another of its addresses.
-func allHostsReject(err error) bool {
-	var attempts interface{ Unwrap() []error }
-	if !errors.As(err, &attempts) {
-		return true
-	}
-	rejects := make(map[string]bool) // The key is empty for a name that could not be resolved.
-	for _, attempt := range attempts.Unwrap() {
-		host := AttemptedHost(attempt)
-		rejects[host] = rejects[host] || rejection(attempt) != nil
-	}
-	return !slices.Contains(slices.Collect(maps.Values(rejects)), false)
+// rejectsSetting reports whether a host rejects a setting. One attempt is enough: the others may have used TLS, or another of
+// its addresses.
+func rejectsSetting(attempts []error) bool {
+	return slices.ContainsFunc(attempts, func(attempt error) bool { return rejection(attempt) != nil })
 }
 
 // PgBouncerError is the code of nearly all of PgBouncer's own errors, also of those when it is full or has no server.

@@ -29,7 +29,7 @@ func testLibrariesStillNeedTheirWorkarounds(t *testing.T, s product) {
 		dsn := strings.NewReplacer(s.secrets()[0], "wrong", "sslmode=disable", "sslmode=prefer").Replace(s.DSN)
 		_, err := pgx.Connect(within(t, soon), dsn)
 		if err == nil || !strings.Contains(err.Error(), "server refused TLS connection\n\t") {
-			t.Errorf("see tlsRefused and oneLine in package fault: %q", err)
+			t.Errorf("see denial.TLSRefused, and oneLine in package fault: %q", err)
 		}
 	})
 

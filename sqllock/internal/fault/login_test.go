@@ -33,13 +33,17 @@ func TestOnlyRefusedLoginsAreDenied(t *testing.T) {
 	for denied, errs := range map[bool][]error{
 		true: {
 			poolerError("no authentication method is found"),
-			poolerError("LDAP authentication failed"),
+			poolerError("LDAP authentication failed"), // also while the LDAP server is down
 			poolerError("SSL required"),
 			&pqError{Code: "08P01", Message: "no such user"},
 			&pqError{Code: "28P01"},
 			fieldError{'C': "08P01", 'M': "SASL authentication failed"},
 			fieldError{'C': "28000"},
 			&mysql.MySQLError{Number: 1698},
+			&mysql.MySQLError{Number: 1130}, // also when the lookup of the client's name has failed
+			&mysql.MySQLError{Number: 1143},
+			&pqError{Code: "42501"},
+			mysql.ErrNoTLS,
 			x509.CertificateInvalidError{Reason: x509.Expired},
 		},
 		false: {
@@ -51,8 +55,8 @@ func TestOnlyRefusedLoginsAreDenied(t *testing.T) {
 			poolerError("pooler is shutting down"),
 			poolerError("no such database: shop"),
 			&pgconn.PgError{Code: "P0001", Message: "no such user"},
-			&mysql.MySQLError{Number: 1042}, // The lookup of the client's name has failed.
 			&mysql.MySQLError{Number: 1129}, // Too many connections from its host were interrupted.
+			fmt.Errorf("no response yet: %v", mysql.ErrNoTLS),
 			x509.SystemRootsError{Err: syscall.EMFILE},
 			&net.OpError{Op: "remote error", Err: errors.New("tls: internal error")},
 		},
@@ -71,6 +75,7 @@ func TestOnlyRefusedLoginsAreDenied(t *testing.T) {
 func TestEveryAttemptAtAHostCounts(t *testing.T) {
 	noTLS, full := poolerError("SSL required"), poolerError("no more connections allowed (max_client_conn)")
 	down := &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}
+	plaintext := fmt.Errorf("tls error: %w", errors.New(denial.TLSRefused))
 	for _, c := range []struct {
 		name          string
 		first, second error
@@ -78,11 +83,14 @@ func TestEveryAttemptAtAHostCounts(t *testing.T) {
 	}{
 		{"one of its addresses has no server", down, poolerError("no such user"), true},
 		{"sslmode=prefer at a full pooler", full, noTLS, false},
+		{"sslmode=prefer at a full server", &pgconn.PgError{Code: "53300"}, &pgconn.PgError{Code: "28000"}, false},
+		{"sslmode=prefer at a server without TLS that stops", plaintext, down, false},
+		{"sslmode=require at a server without TLS", down, plaintext, true},
 		{"sslmode=allow at a full pooler", noTLS, full, false},
 		{"sslmode=prefer while poolers are replaced", syscall.ECONNRESET, noTLS, false},
 	} {
 		err := errors.Join(fmt.Errorf("[::1]:6432 (localhost): %w", c.first), fmt.Errorf("127.0.0.1:6432 (localhost): %w", c.second))
-		if got := denial.SQLLogin(err) != ""; got != c.denied {
+		if got := denial.SQL(err) != ""; got != c.denied {
 			t.Errorf("%s: denied is %v", c.name, got)
 		}
 	}

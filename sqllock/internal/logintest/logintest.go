@@ -4,6 +4,7 @@ package logintest
 
 import (
 	"context"
+	"crypto/rand"
 	"database/sql"
 	"net/url"
 	"strings"
@@ -36,10 +37,14 @@ func Run(t *testing.T, b Backend) {
 	for name, test := range map[string]func(*testing.T){
 		"MariaDB accounts":        b.testAccounts,
 		"MariaDB expired":         b.testExpiredPassword,
+		"MariaDB new password":    b.testNewPassword,
+		"MariaDB older sessions":  b.testSessionsFromBeforeTheExpiry,
 		"MariaDB host":            b.testHost,
 		"MariaDB outages":         b.testMySQLOutages,
 		"MariaDB lease":           b.testLeaseOfALockedAccount,
 		"PostgreSQL certificates": b.testCertificates,
+		"PostgreSQL rotation":     b.testRotatedAuthority,
+		"PostgreSQL hosts":        b.testSeveralHosts,
 		"PostgreSQL outages":      b.testPostgresOutages,
 		"PgBouncer logins":        b.testPoolerLogins,
 		"PgBouncer full":          b.testFullPooler,
@@ -110,10 +115,46 @@ func (b Backend) tryOpen(ctx context.Context, url string) error {
 	return err
 }
 
+// lockOnce acquires and releases a lock with a new name, since a crash of the server can undo a release.
+func lockOnce(t *testing.T, locks *pawl.Client) error {
+	ctx, cancel := context.WithTimeout(t.Context(), testkit.Timeout)
+	defer cancel()
+	lease, err := locks.Mutex(rand.Text()).Lock(ctx)
+	if err != nil {
+		return err
+	}
+	return lease.Unlock()
+}
+
+// wantRetried checks that Lock retries while the server says cause, and succeeds once end has been called.
+func wantRetried(t *testing.T, locks *pawl.Client, cause string, end func()) {
+	t.Helper()
+	testkit.Retry(t, testkit.Timeout, "Lock says "+cause, func() error {
+		_, err := locks.With(pawl.Options{Wait: outageTimeout}).Mutex("a").Lock(t.Context())
+		testkit.WantClass(t, "Lock", err, pawl.ErrUnavailable)
+		if t.Failed() || strings.Contains(err.Error(), cause) {
+			return nil
+		}
+		return err
+	})
+
+	end()
+	check(t, lockOnce(t, locks))
+}
+
 // client returns a client on a pool of the caller, which has not connected yet.
 func (b Backend) client(t *testing.T, url string) *pawl.Client {
 	t.Helper()
 	return pawl.New(b.New(pool(t, url)))
+}
+
+// reconnectingClient is client on a pool without idle connections. A write on a dead one has an unknown outcome, which hides
+// the class of the next error.
+func (b Backend) reconnectingClient(t *testing.T, url string) *pawl.Client {
+	t.Helper()
+	db, dialect := pool(t, url)
+	db.SetMaxIdleConns(0)
+	return pawl.New(b.New(db, dialect))
 }
 
 // createTables creates the tables of b.

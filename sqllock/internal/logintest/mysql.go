@@ -5,8 +5,12 @@ package logintest
 import (
 	"database/sql"
 	"fmt"
+	"strings"
 	"testing"
 
+	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/sqllock/sqltest"
 )
 
@@ -66,6 +70,67 @@ func (b Backend) testExpiredPassword(t *testing.T) {
 		s, admin := b.startMySQL(t, "--disconnect-on-expired-password="+setting)
 		b.wantDenied(t, "an expired password", createAccount(t, s, admin, "app", "PASSWORD EXPIRE"), code, "set a new one")
 		s.Kill()
+	}
+}
+
+// A session that has begun with an expired password refuses every statement, also after the password has been set again.
+func (b Backend) testNewPassword(t *testing.T) {
+	s, admin := b.startMySQL(t, "--disconnect-on-expired-password=OFF")
+	network := testkit.StartProxy(t, s.Addr)
+	url := strings.Replace(createAccount(t, s, admin, "app", ""), s.Addr, network.Addr, 1)
+	own, err := b.Open(t.Context(), url)
+	check(t, err)
+	db, dialect := pool(t, url)
+
+	for name, d := range map[string]driver.Driver{"its own pool": own, "the caller's pool": b.New(db, dialect)} {
+		locks := pawl.New(d)
+		defer locks.Close()
+		check(t, lockOnce(t, locks))
+
+		exec(t, admin, "ALTER USER app PASSWORD EXPIRE")
+		network.Cut()
+		if d != own {
+			addSessions(t, db, 3)
+		}
+		testkit.WantClass(t, "Lock on "+name, lockOnce(t, locks), pawl.ErrDenied, "1820")
+
+		exec(t, admin, "ALTER USER app IDENTIFIED BY '"+password+"'")
+		for range 3 {
+			if err := lockOnce(t, locks); err != nil {
+				t.Errorf("on %s, after the password was set: %v", name, err)
+			}
+		}
+	}
+}
+
+// Such sessions keep working, and cannot be replaced. So leases and the application depend on them.
+func (b Backend) testSessionsFromBeforeTheExpiry(t *testing.T) {
+	s, admin := b.startMySQL(t, "--disconnect-on-expired-password=OFF")
+	db, dialect := pool(t, createAccount(t, s, admin, "app", ""))
+	locks := pawl.New(b.New(db, dialect))
+	defer locks.Close()
+	db.SetMaxIdleConns(10)
+	older, err := db.Conn(t.Context())
+	check(t, err)
+
+	exec(t, admin, "ALTER USER app PASSWORD EXPIRE")
+	newer, err := db.Conn(t.Context())
+	check(t, err)
+	older.Close()
+	newer.Close() // The pool hands this one out first.
+	testkit.WantClass(t, "Lock in the newer session", lockOnce(t, locks), pawl.ErrDenied, "1820")
+
+	exec(t, db, "SELECT 1")
+	check(t, lockOnce(t, locks))
+}
+
+// addSessions leaves n idle connections in a pool.
+func addSessions(t *testing.T, db *sql.DB, n int) {
+	db.SetMaxIdleConns(n)
+	for range n {
+		conn, err := db.Conn(t.Context())
+		check(t, err)
+		defer conn.Close()
 	}
 }
 

@@ -4,6 +4,7 @@ package logintest
 
 import (
 	"os"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -75,6 +76,62 @@ func (b Backend) testCertificates(t *testing.T) {
 	for _, url := range besideDownHost(t, s, with("verify-ca", other)) {
 		b.wantUnavailable(t, "one host down and one untrusted", url, "x509")
 	}
+}
+
+// A connector such as Cloud SQL's learns from a refused certificate that it must fetch a new one.
+func (b Backend) testRotatedAuthority(t *testing.T) {
+	s := b.startPostgres(t)
+	trusted := enableTLS(t, s)
+	other, _ := certtest.Files(t, t.TempDir())
+	pem, err := os.ReadFile(other)
+	check(t, err)
+	other = filepath.Join(s.Dir, "other.pem") // The server can read it there.
+	check(t, os.WriteFile(other, pem, 0o644))
+	trustClientsOf := func(ca string) {
+		execAsAdmin(t, s, "ALTER SYSTEM SET ssl_ca_file = '"+ca+"'")
+		s.Restart()
+	}
+
+	url := strings.Replace(login(s, "app", password), "sslmode=disable",
+		"sslmode=verify-full&sslrootcert="+trusted+"&sslcert="+trusted+"&sslkey="+filepath.Join(s.Dir, "key.pem"), 1)
+	locks := b.reconnectingClient(t, url)
+	defer locks.Close()
+	check(t, lockOnce(t, locks))
+
+	trustClientsOf(other)
+	b.wantDenied(t, "a certificate that has never worked", url, "certificate")
+	wantRetried(t, locks, "remote error: tls", func() { trustClientsOf(trusted) })
+}
+
+// A standby that lags may lack a role, or have another pg_hba.conf, while the primary is down for a moment.
+func (b Backend) testSeveralHosts(t *testing.T) {
+	primary, refusing := b.startPostgres(t), b.startPostgres(t)
+	execAsAdmin(t, refusing, "ALTER ROLE app NOLOGIN")
+	app := login(refusing, "app", password)
+	b.wantDenied(t, "a role that may not log in", app, "28000")
+	b.wantDenied(t, "that role and sslmode=prefer", strings.Replace(app, "=disable", "=prefer", 1), "28000")
+
+	noTLS := strings.Replace(app, "=disable", "=require", 1)
+	b.wantDenied(t, "a server without TLS", noTLS, "turns TLS off")
+	for _, url := range besideDownHost(t, refusing, noTLS) {
+		b.wantUnavailable(t, "one host down and one without TLS", url, "refused")
+	}
+	for _, url := range besideDownHost(t, refusing, app) {
+		b.wantUnavailable(t, "one host down and one that refuses", url, "28000")
+	}
+	for _, url := range besideDownHost(t, refusing, login(refusing, "app", wrongPassword)) {
+		b.wantDenied(t, "one host down and a wrong password", url, "28P01")
+	}
+
+	both := strings.Replace(app, refusing.Addr, primary.Addr+","+refusing.Addr, 1)
+	locks := b.reconnectingClient(t, both)
+	defer locks.Close()
+	check(t, lockOnce(t, locks))
+	primary.Kill()
+	wantRetried(t, locks, "28000", primary.Restart)
+
+	execAsAdmin(t, primary, "ALTER ROLE app NOLOGIN")
+	b.wantDenied(t, "two hosts that refuse", both, "28000")
 }
 
 func (b Backend) testPostgresOutages(t *testing.T) {

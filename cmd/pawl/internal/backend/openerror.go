@@ -29,7 +29,7 @@ func newOpenError(raw string, err error) *openError {
 	if parseErr != nil {
 		return e
 	}
-	if errors.Is(err, driver.ErrDenied) || IsDenial(err.Error()) {
+	if errors.Is(err, driver.ErrDenied) {
 		e.hints = passwordHints(cmp.Or(u.Password, u.Params.Get("password")))
 	}
 	e.hints = slices.Concat(e.hints, variableHints(kinds[u.Scheme]), fileHints(u))
@@ -54,17 +54,6 @@ func (e *openError) Error() string {
 }
 
 func (e *openError) Unwrap() error { return e.err }
-
-// IsDenial recognizes the servers' own replies to a wrong password or a missing privilege.
-func IsDenial(text string) bool {
-	for _, reply := range []string{"WRONGPASS", "NOAUTH", "NOPERM", "invalid username-password pair",
-		"permission denied", "Access denied", "authentication failed"} {
-		if strings.Contains(text, reply) {
-			return true
-		}
-	}
-	return false
-}
 
 var assignmentPattern = regexp.MustCompile(`^(export +)?\w*(PASSWORD|password)\w*=`)
 

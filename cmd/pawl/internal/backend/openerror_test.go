@@ -18,7 +18,7 @@ func TestErrorNamesStrayCharacters(t *testing.T) {
 		err  error
 		want string
 	}{
-		{"redis://:hunter2%20@h", errors.New("WRONGPASS"), "the password begins or ends with whitespace"},
+		{"redis://:hunter2%20@h", driver.ErrDenied, "the password begins or ends with whitespace"},
 		{"redis://:%EF%BB%BFhunter2@h", driver.ErrDenied, "an invisible character"},
 		{"mysql://a@h/db?password=%27hunter2%27", driver.ErrDenied, "the password is in quotes"},
 		{"redis://:DB_PASSWORD=hunter2@h", driver.ErrDenied, "looks like NAME=VALUE"},

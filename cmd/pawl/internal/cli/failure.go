@@ -58,7 +58,7 @@ func backendFailure(source string, err error) *failure {
 		f.code = exitUsage
 	case errors.Is(err, pawl.ErrDenied):
 		f.code = exitPermission
-	case errors.Is(err, fs.ErrPermission) || backend.IsDenial(text):
+	case errors.Is(err, fs.ErrPermission):
 		f.code, f.err = exitPermission, errors.Join(pawl.ErrDenied, err)
 	case errors.Is(err, context.DeadlineExceeded):
 		outage := pawl.ErrUnavailable.Error() + ": "

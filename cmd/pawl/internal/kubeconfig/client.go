@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/denial"
 	"github.com/pawl-lock/pawl/internal/drivers/textfile"
 )
 
@@ -238,8 +239,7 @@ func (t *transport) RoundTrip(req *http.Request) (*http.Response, error) {
 		maps.Copy(req.Header, t.impersonation)
 	}
 	res, err := c.send(req)
-	_, unverified := errors.AsType[*tls.CertificateVerificationError](err)
-	newAuthority := unverified && !c.trusts(t.roots())
+	newAuthority := denial.IsServerCertificate(err) && !c.trusts(t.roots())
 	if newAuthority {
 		c.rejected.Store(true)
 	}

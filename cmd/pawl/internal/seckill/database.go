@@ -11,7 +11,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/go-sql-driver/mysql"
 	_ "modernc.org/sqlite" // the driver named "sqlite"
 
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/backend"
@@ -183,23 +182,13 @@ func (d *shopDB) create(ctx context.Context) error {
 // explainDenied wraps a rejected login or a missing privilege in fs.ErrPermission, with advice. Other errors are
 // returned unchanged.
 func explainDenied(err error) error {
-	var p interface{ SQLState() string }
-	var m *mysql.MySQLError
-	code := ""
-	switch {
-	case errors.As(err, &p):
-		code = p.SQLState()
-	case errors.As(err, &m):
-		code = strconv.Itoa(int(m.Number))
-	}
-	switch code {
-	case "42501", "1142", "1044", "1227":
+	if denial.IsSQLPrivilege(err) {
 		return fmt.Errorf("this user may not create tables, and a sale has its stock in tables of its own, which it "+
 			"drops at its end: grant CREATE (and on MySQL DROP and INDEX too) on a database for trials: %w: %w",
 			fs.ErrPermission, err)
 	}
 
-	if advice := denial.SQLLogin(err); advice != "" {
+	if advice := denial.SQL(err); advice != "" {
 		return fmt.Errorf("%s: %w: %w", advice, fs.ErrPermission, err)
 	}
 	return err
