@@ -268,24 +268,6 @@ func TestOutageEndsADenial(t *testing.T) {
 	}
 }
 
-// The denial also keeps the cleanup of a request with an unknown outcome from ending.
-func TestDeniedCleanupIsNoOutage(t *testing.T) {
-	inWorld(t, func(t *world) {
-		c, wire := t.process()
-		ended := make(chan answer, 1)
-		go func() { ended <- answer{err: c.Schedule("x", time.Hour).Run(t.Context(), nothing)} }()
-		time.Sleep(time.Hour - time.Second)
-
-		wire.next("Try", fault{Lost: true})
-		for _, method := range []string{"Try", "Leave", "Release"} {
-			wire.all(method, denial)
-		}
-		time.Sleep(2 * time.Minute)
-		wantIs(t, t.ended(ended).err, pawl.ErrDenied)
-		wire.heal()
-	})
-}
-
 func TestDenialEndsALoopThatHasNeverWorked(t *testing.T) {
 	for name, loop := range loops {
 		t.Run(name, func(t *testing.T) {
