@@ -14,6 +14,10 @@ import (
 // defaultConns is how many connections of a pool without a limit the driver uses, besides those of renewals.
 const defaultConns = 24
 
+// ownPoolSize is the smallest pool whose budget has two connections for releases, so that one which waits for a locked row
+// delays no other.
+const ownPoolSize = 7
+
 // slots limits the calls that use the database at the same time. A nil value has no limit.
 type slots chan struct{}
 

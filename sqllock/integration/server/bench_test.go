@@ -157,7 +157,7 @@ func (s product) serverLock(ctx context.Context, db *sql.DB, f func()) error {
 // BenchmarkCycle is the lock that nobody else wants, from one goroutine and from many.
 func BenchmarkCycle(b *testing.B) {
 	both(b, func(b *testing.B, s product) {
-		for _, goroutines := range []int{1, 64} {
+		for _, goroutines := range []int{1, 64, 256} {
 			b.Run(fmt.Sprint(goroutines), func(b *testing.B) {
 				d := s.open(b)
 				var wg sync.WaitGroup

@@ -95,7 +95,7 @@ func TestContextForAWritePrefersThePrimaryAmongSeveralHosts(t *testing.T) {
 		"mysql://user@a/db":                               false,
 	} {
 		var p Preference
-		db, _, _, err := OpenWith(location, File{}, &p)
+		db, _, _, err := OpenWith(location, File{}, &p, 1)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -126,7 +126,7 @@ func TestExplicitChoiceOfAServerWins(t *testing.T) {
 	} {
 		t.Setenv("PGTARGETSESSIONATTRS", c.variable)
 		var p Preference
-		db, _, _, err := OpenWith(c.location, File{}, &p)
+		db, _, _, err := OpenWith(c.location, File{}, &p, 1)
 		if err != nil {
 			t.Fatal(err)
 		}

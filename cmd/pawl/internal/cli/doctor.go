@@ -114,7 +114,7 @@ func (g *globals) examine(ctx context.Context, t target, ttl time.Duration) ([]d
 		check(func(ctx context.Context) { probeErr = probe(ctx, inspector) })
 	}
 	if err != nil {
-		l.Fail("connection", "check the URL, the credentials and the server", "%s", oneLine.Replace(err.Error()))
+		l.Fail("connection", backend.ConnectionRemedy(err), "%s", oneLine.Replace(err.Error()))
 		e.obstacle = "there is no connection"
 		return l, e
 	}
