@@ -53,6 +53,8 @@ type Table struct {
 // since. What it has read is outdated, and so is its snapshot. Roll back and retry with the claim first.
 var ErrReadFirst = errors.New("the transaction has read before it claimed")
 
+const defaultTable = "pawl_fence"
+
 // maxResource is the maximum length of a resource's name in bytes, on every database.
 const maxResource = 1024
 
@@ -145,7 +147,7 @@ func checkResource(r string) error {
 }
 
 func (t Table) quoted() (string, error) {
-	name, err := t.Dialect.Table(cmp.Or(t.Name, "pawl_fence"))
+	name, err := t.Dialect.Table(cmp.Or(t.Name, defaultTable))
 	if err != nil {
 		return "", fmt.Errorf("fence: %w", err)
 	}

@@ -260,7 +260,7 @@ SELECT engine FROM information_schema.tables WHERE {is_table} AND engine <> 'Inn
 
 -- name: settings
 SHOW VARIABLES WHERE variable_name IN ('read_only', 'innodb_read_only', 'transaction_read_only', 'tx_read_only',
-	'innodb_flush_log_at_trx_commit', 'log_bin', 'sync_binlog', 'wsrep_on', 'wsrep_reject_queries',
+	'innodb_flush_log_at_trx_commit', 'log_bin', 'binlog_format', 'sync_binlog', 'wsrep_on', 'wsrep_reject_queries',
 	'group_replication_group_name', 'group_replication_single_primary_mode', 'group_replication_consistency');
 
 -- name: galera_ready

@@ -3,12 +3,14 @@ package sqllock
 import (
 	"cmp"
 	"context"
+	"database/sql"
 	"fmt"
 	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/sqlcreate"
 )
 
 // This file names the tables, creates them, and checks that existing ones have the columns that the driver needs.
@@ -19,11 +21,20 @@ const layout = 2
 // CreateSchema creates the tables that do not exist yet. It needs the CREATE privilege only if one is missing, may be
 // called at any time and by several processes at once, and waits for locks in the database until ctx ends. A table of
 // the same name with other columns is an error that lists the differences. [Open] calls it.
+//
+// It returns [driver.ErrInvalid] instead of creating tables that would do harm, and says how to go on. That is so if:
+//
+//   - another schema has such tables, and neither Options.Table nor this client's search_path has chosen a schema;
+//   - PostgreSQL's logical replication would send them to a subscriber;
+//   - the schema in Options.Table does not exist, or is hidden from this user;
+//   - MySQL has a binary log of statements, whose replicas would lack all locks.
+//
+// On PostgreSQL, the roles anon and authenticated get no privileges on a table that it creates.
 func (d *Driver) CreateSchema(ctx context.Context) error {
 	return d.withConn(ctx, "create the tables", never, func(ctx context.Context, c *conn) error {
 		missing, err := c.checkTables(ctx)
 		if err == nil && len(missing) > 0 {
-			err = c.createTables(ctx)
+			err = c.createTables(ctx, missing)
 		}
 		if err != nil {
 			return err
@@ -38,19 +49,53 @@ func (d *Driver) CreateSchema(ctx context.Context) error {
 }
 
 // createTables creates the tables that are missing, and checks them: another program may have created one first.
-func (c *conn) createTables(ctx context.Context) error {
+func (c *conn) createTables(ctx context.Context, missing []string) error {
 	if err := c.requirePrimary(ctx); err != nil {
 		return err
 	}
-	for statement := range strings.SplitSeq(c.statements["schema"], ";\n") {
-		if _, err := c.execText(ctx, statement); err != nil {
-			return err
-		}
+	if err := c.refuseLiteralDot(missing); err != nil {
+		return err
 	}
+	if err := c.tableSet().Create(ctx, textConn{c}); err != nil {
+		return err
+	}
+
 	if _, err := c.checkTables(ctx); err != nil {
 		return err
 	}
 	return c.warnOfOtherSchemas(ctx, newTables)
+}
+
+// tableSet describes the tables to package sqlcreate.
+func (c *conn) tableSet() sqlcreate.Set {
+	d, name := c.driver, c.driver.opts.Table
+	if name == defaultTable {
+		name = ""
+	}
+	set := sqlcreate.Set{Dialect: d.kind, Columns: []string{"k", "rev", "state"}, SkippedByReplicas: true,
+		Naming: `in Options.Table as "schema.table"`, Migration: sqlcreate.SchemaCommand(d.kind, "locks", name)}
+
+	statements := strings.Split(c.statements["schema"], ";\n")
+	for i, table := range c.tables.all() {
+		set.Tables = append(set.Tables, sqlcreate.Table{Schema: c.tables.schema, Name: table, Statement: statements[i]})
+	}
+	return set
+}
+
+// textConn is a connection as a [sqltx.Conn].
+type textConn struct{ conn *conn }
+
+func (c textConn) Exec(ctx context.Context, text string, args ...any) (int64, error) {
+	return rowsAffected(c.conn.execText(ctx, text, args...))
+}
+
+func (c textConn) Row(ctx context.Context, text string, args []any, dest ...any) error {
+	noRow := sql.ErrNoRows
+	err := c.conn.queryText(ctx, text, func(scan scanner) error {
+		noRow = nil
+		return scan(dest...)
+	}, args...)
+	return cmp.Or(err, noRow)
 }
 
 // checkTables compares the tables that exist with the schema, and returns those that do not exist.
@@ -129,6 +174,7 @@ func difference(have, want map[string]string) string {
 }
 
 const (
+	defaultTable  = "pawl_lock"
 	maxTableName  = 48 // leaves room for "_process" within every database's limit for identifiers
 	maxSchemaName = 63
 )

@@ -22,3 +22,19 @@ func TestDoctorNamesAFullServer(t *testing.T) {
 		}
 	}
 }
+
+func TestCommandsOnABinaryLogOfStatements(t *testing.T) {
+	t.Parallel()
+	server := sqltest.StartMariaDB(t, "--log-bin=binlog", "--server-id=1", "--binlog-format=STATEMENT")
+	s := onURL(t, server.URL)
+	s.expect(64, "run the output of pawl schema --dialect mysql --for locks", "run", "x", "--", "true")
+	s.expect(0, "", "seckill", "--stock", "5", "--buyers", "20") // Its tables need not survive a failover.
+
+	statements := s.expect(0, "", "schema", "--dialect", "mysql", "--for", "locks")
+	execAll(t, server, strings.Split(strings.TrimSuffix(statements, ";\n"), ";\n")...)
+	s.expect(0, "", "run", "x", "--", "true")
+	wantLine(t, s.expect(2, "", "doctor"), "failure +binary log: binlog_format is STATEMENT")
+
+	execAll(t, server, "CREATE TABLE distributed_lock (lock_key VARCHAR(99) PRIMARY KEY, lock_value TEXT, expire_time DATETIME)")
+	wantLine(t, s.expect(2, "", "doctor", server.URL+"?layout=plain"), "failure +binary log")
+}

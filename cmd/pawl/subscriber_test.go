@@ -115,10 +115,16 @@ func (s replicatedShop) order(server *sqltest.Server, request string) {
 func TestMoveToALogicalSubscriber(t *testing.T) {
 	t.Parallel()
 	stop := func(s replicatedShop) {
-		onURL(s.t, s.primary.URL).expect(0, "", "run", "first", "--", "true")
+		onPrimary := onURL(s.t, s.primary.URL)
+		execAll(s.t, s.primary, onPrimary.expect(0, "", "schema", "--dialect", "postgres", "--for", "locks"))
+		onPrimary.expect(0, "", "run", "first", "--", "true")
 		testkit.Eventually(s.t, "the subscriber stops", func() bool {
 			return strings.Contains(s.subscriber.Output(), `pawl_lock_state" does not exist`)
 		})
+	}
+	refuse := func(s replicatedShop) {
+		onURL(s.t, s.primary.URL).expect(64, "the publication shop would include", "run", "first", "--", "true")
+		s.awaitSubscriber()
 	}
 	prepare := func(s replicatedShop) {
 		s.followManual()
@@ -129,7 +135,7 @@ func TestMoveToALogicalSubscriber(t *testing.T) {
 		published string
 		before    func(replicatedShop)
 	}{
-		"before the first lock": {"ALL TABLES", func(replicatedShop) {}},
+		"after a refusal":       {"ALL TABLES", refuse},
 		"stopped":               {"ALL TABLES", stop},
 		"stopped, for a schema": {"TABLES IN SCHEMA public", stop},
 		"a second time":         {"ALL TABLES", prepare},

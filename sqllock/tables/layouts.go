@@ -64,9 +64,9 @@ func (o Plain) layout(dialect sqltx.Dialect) layout {
 		}
 	}
 
-	l.schema = []string{fmt.Sprintf("CREATE TABLE IF NOT EXISTS %s (\n\t%s VARCHAR(100)%s NOT NULL PRIMARY KEY,\n"+
+	l.createTable = fmt.Sprintf("CREATE TABLE IF NOT EXISTS %s (\n\t%s VARCHAR(100)%s NOT NULL PRIMARY KEY,\n"+
 		"\t%s VARCHAR(100) NOT NULL,\n\t%s %s NOT NULL%s\n)",
-		q(l.table), q(l.key), exact, q(l.by), q(l.until), timeType, index)}
+		q(l.table), q(l.key), exact, q(l.by), q(l.until), timeType, index)
 
 	if index == "" {
 		name := l.table[strings.LastIndexByte(l.table, '.')+1:]
@@ -74,7 +74,7 @@ func (o Plain) layout(dialect sqltx.Dialect) layout {
 		if dialect == sqltx.SQLite { // The schema goes before the name of the index.
 			index, on = l.table+"_expires", name
 		}
-		l.schema = append(l.schema, fmt.Sprintf("CREATE INDEX IF NOT EXISTS %s ON %s (%s)", q(index), q(on), q(l.until)))
+		l.createIndex = fmt.Sprintf("CREATE INDEX IF NOT EXISTS %s ON %s (%s)", q(index), q(on), q(l.until))
 	}
 	return l
 }
@@ -129,8 +129,8 @@ func (o ShedLock) layout(dialect sqltx.Dialect) layout {
 		l.unixMillis, l.clock = true, clock{zone: time.UTC}
 	}
 	q := func(name string) string { return quote(dialect, name) }
-	l.schema = []string{fmt.Sprintf("CREATE TABLE IF NOT EXISTS %s (\n\t%s VARCHAR(64)%s NOT NULL PRIMARY KEY,\n"+
+	l.createTable = fmt.Sprintf("CREATE TABLE IF NOT EXISTS %s (\n\t%s VARCHAR(64)%s NOT NULL PRIMARY KEY,\n"+
 		"\t%s %s NOT NULL,\n\t%s %s NOT NULL,\n\t%s VARCHAR(255) NOT NULL\n)",
-		q(l.table), q(l.key), exact, q(l.until), timeType, q(l.at), timeType, q(l.by))}
+		q(l.table), q(l.key), exact, q(l.until), timeType, q(l.at), timeType, q(l.by))
 	return l
 }

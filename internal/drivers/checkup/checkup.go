@@ -22,6 +22,9 @@ const Writes = "writes"
 // Replication names the check for a SQL server that accepts writes although it is a replica. It applies to every layout.
 const Replication = "replication"
 
+// BinaryLog names the check for a MySQL whose replicas would skip the writes of locks. It applies to every layout too.
+const BinaryLog = "binary log"
+
 // EnableAppendOnlyFile is the remedy for a Redis without an append-only file, alone or in a quorum. It has all steps,
 // because the setting alone makes the next start ignore the snapshot.
 const EnableAppendOnlyFile = "on each running server, including any replicas, run CONFIG SET appendonly yes; " +

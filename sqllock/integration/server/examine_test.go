@@ -135,3 +135,16 @@ func TestExamineRemediesMakePostgresDurable(t *testing.T) {
 	s.exec(t, "ALTER ROLE pawl SET synchronous_commit = on")
 	s.examineAs(t, "pawl").want(t, "persistence", driver.Fine, "on disk")
 }
+
+func TestExamineFailsForABinaryLogOfStatements(t *testing.T) {
+	t.Parallel()
+	s := mariadb(t, "--log-bin=binlog", "--server-id=1")
+	if f, ok := examine(t, s.open(t))["binary log"]; ok {
+		t.Errorf("with the default format: %+v", f)
+	}
+
+	s.exec(t, "SET GLOBAL binlog_format = 'STATEMENT'")
+	d := s.open(t)
+	examine(t, d).want(t, "binary log", driver.Failure, "a failover loses all locks")
+	exchange(t, d, s.open(t))
+}

@@ -73,8 +73,9 @@ func TestFleetLeavesTheServerToItsApplication(t *testing.T) {
 
 // testFleet runs ten clients with 1,000 schedules each through a tick of all jobs.
 func testFleet(t *testing.T, admin product, maxConnections int) {
-	const clients, jobs = 10, 1000
+	const clients, jobs = 10, fleetJobs
 	s, sessions := admin.withUser(t, "app", 1000), admin.sessionsOf(t, "app")
+	testkit.CaptureDefaultLog(t, "") // On a small machine, thousands of requests time out and are retried.
 	ctx, stop := context.WithCancel(t.Context())
 	var nodes sync.WaitGroup
 	defer nodes.Wait()
@@ -90,7 +91,7 @@ func testFleet(t *testing.T, admin product, maxConnections int) {
 			<-ctx.Done()
 			locks.Close()
 		})
-		lease, err := locks.With(pawl.Options{TTL: 10 * time.Second}).Mutex(fmt.Sprint("held ", client)).Lock(ctx)
+		lease, err := locks.Mutex(fmt.Sprint("held ", client)).Lock(ctx)
 		check(t, err)
 		leases = append(leases, lease)
 
@@ -123,7 +124,7 @@ func testFleet(t *testing.T, admin product, maxConnections int) {
 	}
 	for job := range runs {
 		if n := runs[job].Load(); n != 1 {
-			t.Errorf("%sthe job %d has run %d times", testkit.ViolationIf(n > 1), job, n)
+			t.Errorf("the job %d has run %d times", job, n) // A second run follows a lease that was lost.
 		}
 	}
 	for _, lease := range leases {

@@ -30,16 +30,26 @@ func (s product) strayTablesRemedy(t *testing.T) string {
 	return ""
 }
 
+// createWithDot creates tables that have the dot of s.table in their names, as an earlier release did without that schema.
+func (s product) createWithDot(t *testing.T) {
+	statements, err := sqllock.Schema(s.dialect, &sqllock.Options{Table: "stray"})
+	check(t, err)
+	for statement := range strings.SplitSeq(strings.TrimSuffix(statements, ";\n"), ";\n") {
+		s.exec(t, strings.ReplaceAll(statement, "stray", s.table))
+	}
+}
+
 // testLiteralDot uses a server on which user cannot see the schema locks until reveal has run.
 func testLiteralDot(t *testing.T, admin, user product, reveal func()) {
 	warnings := testkit.CaptureDefaultLog(t, "Options.Table")
 	admin.table, user.table = "locks.pawl_lock", "locks.pawl_lock"
 	says := []string{"the schema locks is missing or hidden from this user", "grant access", "drop the stray tables"}
 
+	user.createWithDot(t)
 	first := user.open(t)
 	held := mustAcquire(t, first, "held", time.Minute)
 	check(t, try(t, first, "a"))
-	warnings.WantWarning(t, "at the creation of the tables", says...)
+	warnings.WantWarning(t, "at the first use of the tables", says...)
 
 	reveal()
 	second := user.onCallersPool(t)
@@ -96,5 +106,30 @@ func TestLiteralDotIsAnnounced(t *testing.T) {
 		testLiteralDot(t, s, s.as("shop"), func() {
 			s.exec(t, "GRANT CREATE, SELECT, INSERT, UPDATE, DELETE ON locks.* TO shop")
 		})
+	})
+}
+
+func TestNoTableIsCreatedWithADotInItsName(t *testing.T) {
+	on(t, func(t *testing.T, admin product) {
+		user := admin.withUser(t, "shop", 100)
+		user.table = "locks.pawl_lock"
+		if admin.dialect == sqllock.MySQL {
+			admin.exec(t, "CREATE DATABASE locks") // It is hidden from the user.
+		}
+
+		_, err := sqllock.Open(t.Context(), user.URL, &sqllock.Options{Table: user.table})
+		testkit.WantClass(t, "Open", err, driver.ErrInvalid, "missing or hidden")
+		if n := admin.count(t, "SELECT COUNT(*) FROM information_schema.tables WHERE table_name LIKE '%pawl_lock%'"); n > 0 {
+			t.Fatalf("VIOLATION: %d tables were created", n)
+		}
+
+		remedy := regexp.MustCompile(`CREATE .*USER_NAME`).FindString(err.Error())
+		for statement := range strings.SplitSeq(strings.ReplaceAll(remedy, "USER_NAME", "shop"), ";") {
+			admin.exec(t, statement)
+		}
+		mustAcquire(t, user.open(t), "x", time.Minute)
+		if n := admin.count(t, "SELECT COUNT(*) FROM locks.pawl_lock"); n != 1 {
+			t.Errorf("after the remedy, the table in the schema has %d rows", n)
+		}
 	})
 }

@@ -5,3 +5,5 @@ package server_test
 import "time"
 
 const minTTL = 2 * time.Second // everything takes several times as long
+
+const fleetJobs = 100

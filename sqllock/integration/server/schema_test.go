@@ -21,7 +21,8 @@ func testDotInTableNameSelectsASchema(t *testing.T, s product) {
 		t.Errorf("ops.locks has %d rows", n)
 	}
 
-	s.table = "later.locks" // There is no such schema, so the dot becomes a part of the name.
+	s.table = "later.locks"
+	s.createWithDot(t)
 	mustAcquire(t, s.open(t), "x", time.Minute)
 	if n := rows(s.dialect.Quote("later.locks")); n != 1 {
 		t.Errorf("the table with a dot has %d rows", n)

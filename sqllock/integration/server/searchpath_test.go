@@ -48,7 +48,7 @@ func TestTablesInSeveralSchemasAreReportedOnce(t *testing.T) {
 	check(t, try(t, shop.onCallersPool(t), "a"))
 	warnings.WantWarning(t, "with one set of tables")
 
-	s.open(t)
+	s.withParameter("search_path=public").open(t)
 	warnings.WantWarning(t, "after the creation of a second set", "the new table public.pawl_lock", "use shop.pawl_lock have",
 		"already in use (shop)")
 	check(t, try(t, s.open(t), "b"))
@@ -146,7 +146,7 @@ func TestExamineNamesSchemasAndRowSecurity(t *testing.T) {
 	all.want(t, "schema", driver.Fine, "leads to no table, and clients that use shop.pawl_lock")
 	all.want(t, "schema", driver.Fine, "already in use (shop)")
 
-	owner := s.open(t)
+	owner := s.withParameter("search_path=public").open(t)
 	examine(t, owner).want(t, "schema", driver.Fine, "leads to public.pawl_lock, and clients that use shop.pawl_lock")
 
 	s.exec(t, "CREATE USER app PASSWORD '"+s.secrets()[0]+"'; GRANT ALL ON ALL TABLES IN SCHEMA public TO app")

@@ -164,11 +164,18 @@ func (d *shopDB) create(ctx context.Context) error {
 			return fmt.Errorf("make the shop's tables: %w", explainDenied(err))
 		}
 	}
-	if d.unlogged {
-		all, err = d.asUnlogged(all)
+
+	// The driver would create ordinary tables for its locks. On MySQL it would refuse a binary log of statements, for the
+	// sake of a failover that these tables need not survive.
+	if d.unlogged || d.dialect == fence.MySQL {
+		locks, err := sqllock.Schema(d.dialect, &sqllock.Options{Table: d.lockTable()})
 		if err != nil {
 			return err
 		}
+		all = append(all, strings.Split(strings.TrimSuffix(locks, ";\n"), ";\n")...)
+	}
+	if d.unlogged {
+		all = asUnlogged(all)
 	}
 
 	for _, q := range all {

@@ -1,0 +1,29 @@
+// Package sqltext has the SQL expressions that sqllock, the shared tables, fence and record have in common.
+package sqltext
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/pawl-lock/pawl/fence/sqltx"
+)
+
+// Literal returns a text as a literal of PostgreSQL or MySQL, whose meaning depends on no setting of the session.
+func Literal(d sqltx.Dialect, text string) string {
+	if d == sqltx.MySQL {
+		return fmt.Sprintf("CONVERT(X'%x' USING utf8mb4)", text)
+	}
+	return "E'" + postgresEscaper.Replace(text) + "'"
+}
+
+var postgresEscaper = strings.NewReplacer(`\`, `\\`, `'`, `''`)
+
+// MySQLTableExists returns the condition that this user sees a table. An empty schema is the current database.
+func MySQLTableExists(schema, name string) string {
+	database := "DATABASE()"
+	if schema != "" {
+		database = Literal(sqltx.MySQL, schema)
+	}
+	return "EXISTS (SELECT 1 FROM information_schema.tables WHERE table_schema = " + database +
+		" AND table_name = " + Literal(sqltx.MySQL, name) + ")"
+}
