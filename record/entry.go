@@ -10,6 +10,7 @@ import (
 	"github.com/pawl-lock/pawl/fence/sqltx"
 	"github.com/pawl-lock/pawl/internal/drivers/sqlerr"
 	"github.com/pawl-lock/pawl/internal/drivers/sqlrole"
+	"github.com/pawl-lock/pawl/internal/drivers/sqltext"
 )
 
 // entry reads and writes the record of one key.
@@ -89,6 +90,9 @@ func (e entry) write(ctx context.Context, tx sqltx.Conn, r, before row) (bool, e
 		"VALUES ($1, " + e.now() + " + $2, $3, $4, $5, $6) " +
 		"ON CONFLICT (name) DO UPDATE SET ends = excluded.ends, run = excluded.run, hold = excluded.hold, " +
 		"token = excluded.token, result = excluded.result WHERE old.run = $7"
+	if e.Dialect == fence.PostgreSQL {
+		q += " RETURNING " + sqltext.PostgresDurable
+	}
 	n, err := tx.Exec(ctx, e.Dialect.Place(q), []byte(e.key), window, r.run, r.hold, r.token, r.result, before.run)
 	return err == nil && n > 0, err
 }

@@ -1,7 +1,8 @@
 -- The statements for PostgreSQL. Each is a transaction of its own.
 --
 -- {lock}, {process} and {state} stand for the quoted table names, {read_only} for the condition of package role, and any
--- other word in braces for an earlier section.
+-- other word in braces for an earlier section. {durable} always holds, and makes the commit wait for the disk even if the
+-- session has synchronous_commit off.
 -- Times are microseconds since 1970 on the server's clock. Lists are passed as JSON or as the text of an array, so that
 -- the statements need no array types of a particular Go driver and their text never changes.
 
@@ -74,7 +75,7 @@ $3::bigint, $4::int, $5::bigint, c.now + $6::bigint, c.now + $7::bigint, c.now,
 	concat($9::text, c.now, ',"top":', c.now + $6::bigint, $10::text, c.now + $7::bigint, ',"since":', c.now, $11::text)
 
 -- name: may_grant
-c.version = 2 AND c.floor < c.now AND c.now <= $8::bigint
+c.version = 2 AND c.floor < c.now AND c.now <= $8::bigint AND {durable}
 
 -- name: acquire
 -- Grants a free name ($1 key, $2 name, $3 rev, $4 kind, $5 limit, $6 further tokens, $7 TTL, $8 deadline, $9 to $11 the
@@ -128,6 +129,7 @@ WITH c AS (
 		FOR UPDATE SKIP LOCKED
 	) AS f
 	WHERE l.k = f.k AND c.now <= $8::bigint AND c.now > (SELECT floor FROM {state} WHERE one = 1 AND version = 2)
+		AND {durable}
 	RETURNING v.i
 )
 {merged_result};
@@ -136,7 +138,7 @@ WITH c AS (
 -- Frees those of the rows $1 that still have their revision in $2, if the clock is between $6 and $7. $3 has their last
 -- tokens. $4 is the new revision, $5 the time, and $8 synchronous_commit for this transaction, or ''.
 WITH c AS (
-	SELECT {now} AS now, CASE WHEN $8::text <> '' THEN set_config('synchronous_commit', $8::text, true) END
+	SELECT {now} AS now, CASE WHEN $8::text <> '' THEN set_config('synchronous_commit', $8::text, true) <> '' ELSE {durable} END
 ), w AS (
 	UPDATE {lock} AS l SET rev = $4::bigint, last = ($3::bigint[])[v.i], until = 0, changed = $5::bigint, state = '{}'
 	FROM {merged_keys}, LATERAL (
@@ -152,7 +154,7 @@ WITH c AS (
 UPDATE {lock} SET rev = $4::bigint, last = $3::bigint, until = 0, changed = $5::bigint, state = '{}'
 WHERE k = (
 	SELECT k FROM {lock} WHERE k = $1::bytea AND rev = $2::bigint AND {now} BETWEEN $6::bigint AND $7::bigint
-		AND ($8::text = '' OR set_config('synchronous_commit', $8::text, true) <> '')
+		AND CASE WHEN $8::text <> '' THEN set_config('synchronous_commit', $8::text, true) <> '' ELSE {durable} END
 	FOR UPDATE SKIP LOCKED
 );
 
@@ -168,7 +170,7 @@ WITH w AS (
 		SELECT k FROM {lock} WHERE k = $1::bytea AND {now} BETWEEN $10::bigint AND $11::bigint
 			AND (rev = $2::bigint OR $12::text <> '' AND left(state, length($12::text)) = $12::text
 				AND last = $13::bigint AND lim = $14::bigint)
-			AND ($15::text = '' OR set_config('synchronous_commit', $15::text, true) <> '')
+			AND CASE WHEN $15::text <> '' THEN set_config('synchronous_commit', $15::text, true) <> '' ELSE {durable} END
 		FOR UPDATE SKIP LOCKED
 	) RETURNING (SELECT COUNT(pg_notify(x.c, x.p)) FROM json_to_recordset($16::json) AS x(c text, p text))
 )
@@ -182,7 +184,7 @@ WITH v AS (
 		x.last, x.until, x.changed, x.state
 	FROM json_to_recordset($1::json) AS x(k text, name text, was bigint, rev bigint, kind int, lim bigint,
 		last bigint, until bigint, changed bigint, state text)
-	WHERE {now} BETWEEN $3::bigint AND $4::bigint
+	WHERE {now} BETWEEN $3::bigint AND $4::bigint AND {durable}
 ), unlocked AS (
 	SELECT v.*, l.k AS locked FROM v, LATERAL (
 		SELECT k FROM {lock} WHERE k = v.k AND rev = v.was FOR UPDATE SKIP LOCKED
@@ -211,7 +213,7 @@ WITH w AS (
 	FROM (
 		SELECT state || '' AS state FROM {lock}
 		WHERE k = $1::bytea AND kind = $5::int AND last < $6::bigint AND {now} <= $6::bigint
-			AND ($7::text = '' OR set_config('synchronous_commit', $7::text, true) <> '')
+			AND CASE WHEN $7::text <> '' THEN set_config('synchronous_commit', $7::text, true) <> '' ELSE {durable} END
 		LIMIT 1 FOR UPDATE SKIP LOCKED
 	) AS f
 	WHERE l.k = $1::bytea AND strpos(f.state, $4::text) = 0 AND left(f.state, 15) <> '{"reservation":'
@@ -226,7 +228,7 @@ SELECT {fields}, l.state, COALESCE(l.rev = $2::bigint, FALSE)::int FROM {header}
 -- Renews holds in the row $1 and gives it the revision $2, if they are unchanged and the first has not expired at $3. The
 -- last one then expires at $4. See conflict.go.
 UPDATE {lock} SET rev = $2::bigint, until = GREATEST(until, $4::bigint), changed = {now}, state = {extended}
-WHERE k = (SELECT k FROM {lock} WHERE k = $1::bytea AND {now} < $3::bigint AND {unchanged} FOR UPDATE SKIP LOCKED);
+WHERE k = (SELECT k FROM {lock} WHERE k = $1::bytea AND {now} < $3::bigint AND {unchanged} AND {durable} FOR UPDATE SKIP LOCKED);
 
 -- name: awaited
 -- Selects the row $1 for an UPDATE that waits briefly if it is locked. Above READ COMMITTED such a wait would end in a
@@ -239,7 +241,7 @@ k = $1::bytea AND set_config('lock_timeout', '250ms', true) <> '' AND (
 -- name: extend_waiting
 -- The same as extend, but it waits for a locked row. See rowwait.go.
 UPDATE {lock} SET rev = $2::bigint, until = GREATEST(until, $4::bigint), changed = {now}, state = {extended}
-WHERE {awaited} AND {now} < $3::bigint AND {unchanged};
+WHERE {awaited} AND {now} < $3::bigint AND {unchanged} AND {durable};
 
 -- name: notify
 SELECT pg_notify($1, $2);

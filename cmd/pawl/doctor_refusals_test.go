@@ -148,7 +148,7 @@ func TestDoctorPassesWhereRunDoes(t *testing.T) {
 			advice: "failover: commits need every standby"},
 		{name: "postgres, a standby to spare", setup: postgresAwaiting("ANY 1 (east, west)", "east", "west"), absent: "failover:"},
 		{name: "postgres, standby names without WAL senders", setup: sqlWith(postgresWithoutWALSenders), absent: "standby"},
-		{name: "postgres, ShedLock, not durable", setup: shedLockWith("ALTER ROLE app SET synchronous_commit = off")},
+		{name: "postgres, ShedLock, asynchronous commits", setup: shedLockWith("ALTER ROLE app SET synchronous_commit = off")},
 		{name: "postgres, no standby, local commits", setup: sqlWith(durablePostgres, "ALTER ROLE app SET synchronous_commit = local",
 			"ALTER SYSTEM SET synchronous_standby_names = '*'", "SELECT pg_reload_conf()")},
 		{name: "mariadb, its replica", setup: sqlWith(replicatedMariaDB, semiSync+"86400000"),

@@ -102,7 +102,7 @@ var doctorCases = []doctorCase{
 		return withTables(t, sqltest.StartPostgres(t, "-c", "fsync=on").URL)
 	}, exercise: true},
 	{name: "postgres that is not durable, an hour ahead", start: func(t *testing.T) string {
-		s := sqltest.StartPostgresAhead(t, time.Hour, "-c", "fsync=on", "-c", "synchronous_commit=off")
+		s := sqltest.StartPostgresAhead(t, time.Hour, "-c", "fsync=off")
 		withTables(t, s.URL)
 		if _, err := s.DB().Exec("ALTER TABLE pawl_lock SET UNLOGGED"); err != nil {
 			t.Fatal(err)

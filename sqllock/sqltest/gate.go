@@ -45,7 +45,10 @@ func (g *Gate) look(_ *testkit.Link, w testkit.Direction, data []byte) testkit.A
 	if w == testkit.Down {
 		return testkit.Pass
 	}
-	text := bytes.ReplaceAll(bytes.ToLower(data), []byte("autocommit"), nil) // a variable
+	text := bytes.ToLower(data)
+	for _, variable := range []string{"autocommit", "synchronous_commit"} {
+		text = bytes.ReplaceAll(text, []byte(variable), nil)
+	}
 	g.mu.Lock()
 	keep := g.armed && bytes.Contains(text, []byte("commit"))
 	if keep {

@@ -55,6 +55,7 @@ func (m mysql) now(c clock, _ *table) string {
 
 func (mysql) readOnly() string { return role.MySQLReadOnly }
 func (mysql) writable() string { return " AND NOT " + role.MySQLReadOnly }
+func (mysql) durable() string  { return "" }
 
 // indexHint prevents a scan, which the server prefers for small tables and which would lock every row.
 func (mysql) indexHint(t *table) string { return " FORCE INDEX (" + t.driver.kind.Quote(t.index) + ")" }

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 
+	"github.com/pawl-lock/pawl/internal/drivers/sqltext"
 	"github.com/pawl-lock/pawl/sqllock/internal/role"
 )
 
@@ -55,6 +56,7 @@ func (postgres) now(c clock, t *table) string {
 
 func (postgres) readOnly() string { return role.PostgresReadOnly }
 func (postgres) writable() string { return "" }
+func (postgres) durable() string  { return " AND " + sqltext.PostgresDurable }
 
 func (postgres) indexHint(*table) string { return "" }
 
@@ -64,15 +66,15 @@ func (postgres) deleteUnchanged(s *statement, _ *table, rows []*row) {
 		s.driver.anyUnchanged(s, q.key, rows), skipLocked)
 }
 
-func (postgres) extend(s *statement, t *table, rows []*row, until int64) {
+func (p postgres) extend(s *statement, t *table, rows []*row, until int64) {
 	q := s.driver.quoted
 	s.add("UPDATE %[1]s SET %[2]s = %[3]s WHERE %[4]s IN (SELECT %[4]s FROM %[1]s WHERE %[5]s FOR UPDATE SKIP LOCKED)",
-		q.table, q.until, t.time(s, until), q.key, s.driver.renewable(s, t, q.key, rows))
+		q.table, q.until, t.time(s, until), q.key, s.driver.renewable(s, t, q.key, rows)+p.durable())
 }
 
 func (postgres) begin(ctx context.Context, c *sql.Conn, o txOptions) (restore string, err error) {
 	_, err = c.ExecContext(ctx, fmt.Sprint("START TRANSACTION; SET LOCAL idle_in_transaction_session_timeout = ",
-		o.idleTimeout().Milliseconds()))
+		o.idleTimeout().Milliseconds(), "; SELECT ", sqltext.PostgresDurable))
 	return "", err
 }
 

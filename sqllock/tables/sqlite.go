@@ -52,6 +52,7 @@ func (sqlite) bytes(column string) string { return "CAST(" + column + " AS BLOB)
 func (sqlite) now(clock, *table) string   { return "" }
 func (sqlite) readOnly() string           { return "FALSE" } // There are no replicas, so no read is stale.
 func (sqlite) writable() string           { return "" }
+func (sqlite) durable() string            { return "" }
 func (sqlite) indexHint(*table) string    { return "" }
 
 func (sqlite) deleteUnchanged(s *statement, _ *table, rows []*row) {

@@ -27,3 +27,8 @@ func MySQLTableExists(schema, name string) string {
 	return "EXISTS (SELECT 1 FROM information_schema.tables WHERE table_schema = " + database +
 		" AND table_name = " + Literal(sqltx.MySQL, name) + ")"
 }
+
+// PostgresDurable is a condition that always holds. It makes the commit of its transaction wait for the disk, by raising
+// synchronous_commit from off to local. The value on would also begin to wait for a standby.
+const PostgresDurable = "CASE current_setting('synchronous_commit') WHEN 'off' " +
+	"THEN set_config('synchronous_commit', 'local', true) <> '' ELSE TRUE END"

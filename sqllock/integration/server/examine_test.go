@@ -118,7 +118,7 @@ func TestExamineGroupReplication(t *testing.T) {
 	s.examineAs(t, "pawl").want(t, "cluster", driver.Warning, "several primaries")
 }
 
-// PostgreSQL has synchronous_commit for each user, but fsync only for the whole server.
+// pawl's writes override synchronous_commit, but cannot override fsync.
 func TestExamineRemediesMakePostgresDurable(t *testing.T) {
 	t.Parallel()
 	wantRemedy := func(s product, remedy string) {
@@ -130,9 +130,6 @@ func TestExamineRemediesMakePostgresDurable(t *testing.T) {
 	wantRemedy(postgres(t, "-c", "fsync=off"), "set fsync to on in the server's configuration")
 
 	s := postgres(t, "-c", "fsync=on", "-c", "synchronous_commit=off")
-	wantRemedy(s, "set synchronous_commit to on, if only for pawl's user")
-
-	s.exec(t, "ALTER ROLE pawl SET synchronous_commit = on")
 	s.examineAs(t, "pawl").want(t, "persistence", driver.Fine, "on disk")
 }
 
