@@ -108,19 +108,30 @@ func (s *scheduler) startGathered() {
 }
 
 // nextKeyLocked returns the key that all requests of the next batch must have, which may be the zero value. It returns
-// nil if the connections are used up. Then any requests share a batch, although that may cost them a read.
+// nil if the connections are used up, unless the next request can have a full statement. With nil any requests share a
+// batch, although that may cost them a read.
 func (s *scheduler) nextKeyLocked(now time.Time, limit int) *mergeKey {
 	room := blockingLimit(limit)
 	connectionsUsedUp := s.workers >= room && len(s.pending)+len(s.inFlight) > room
-	if !s.driver.uses(mergeReady) || connectionsUsedUp {
+	next := slices.IndexFunc(s.pending, func(r *request) bool { return s.canRunLocked(r, now, limit) })
+	if !s.driver.uses(mergeReady) || next < 0 {
 		return nil
 	}
-	for _, r := range s.pending {
-		if s.canRunLocked(r, now, limit) {
-			return &r.mergeKey
-		}
+
+	key := &s.pending[next].mergeKey
+	if connectionsUsedUp && !s.fillsStatementLocked(key, room) {
+		return nil
 	}
-	return nil
+	return key
+}
+
+// fillsStatementLocked reports whether enough requests have a key to fill its statement, while workers with full statements
+// would serve all pending requests in two round trips. A mixed batch would take as many, and costs the server more.
+func (s *scheduler) fillsStatementLocked(key *mergeKey, workers int) bool {
+	if key.statement == notMerged || len(s.pending) > 2*workers*maxMerged {
+		return false
+	}
+	return s.countLocked(maxMerged, func(r *request) bool { return r.mergeKey == *key }) == maxMerged
 }
 
 // selectMergedLocked is [scheduler.selectLocked] for the requests with a key. It takes along those that are still

@@ -46,7 +46,7 @@ INSERT IGNORE INTO {state} (one, version, floor) VALUES (1, 2, 0);
 INSERT IGNORE INTO {state} (one, version, floor) SELECT 1, 2, 0 FROM DUAL WHERE NOT {read_only};
 
 -- name: handshake
-SELECT VERSION(), @@version_comment, @@max_allowed_packet, {now};
+SELECT VERSION(), @@version_comment, @@max_allowed_packet, @@max_connections, {now};
 
 -- name: is_table
 -- Whether a row of information_schema is about the table (schema, name). An empty schema is the default one.

@@ -38,7 +38,7 @@ CREATE TABLE IF NOT EXISTS {state} (
 INSERT INTO {state} (one, version, floor) VALUES (1, 2, 0) ON CONFLICT (one) DO NOTHING;
 
 -- name: handshake
-SELECT current_setting('server_version_num')::int, pg_backend_pid(), {now};
+SELECT current_setting('server_version_num')::int, pg_backend_pid(), current_setting('max_connections')::int, {now};
 
 -- name: exists
 -- Whether a table (schema, name) exists, and whether a schema does. An empty schema is the default one.

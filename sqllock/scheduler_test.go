@@ -67,3 +67,23 @@ func TestOnlyRequestsWithOneKeyMergeWhileThereAreConnections(t *testing.T) {
 		}
 	}
 }
+
+// A pool of Open has few connections. Its batches stay full statements until the backlog needs more than two rounds.
+func TestSmallPoolKeepsFullStatements(t *testing.T) {
+	for pending, want := range map[int]int{20: 20, 100: maxMerged, 256: maxMerged, 300: maxBatch} {
+		db := unconnected(t)
+		db.SetMaxOpenConns(5)
+		d := New(db, PostgreSQL, nil)
+		defer d.Close()
+		s := &d.scheduler
+		for i := range pending {
+			r := d.newRequest(fmt.Sprint(i), nil)
+			r.mergeKey = mergeKey{statement: mergedAcquire}
+			s.pending = append(s.pending, r)
+		}
+		s.workers, s.starting = 5, 1
+		if got := len(s.take()); got != want {
+			t.Errorf("of %d requests, the batch has %d, want %d", pending, got, want)
+		}
+	}
+}

@@ -18,10 +18,10 @@ import (
 	"github.com/pawl-lock/pawl/sqllock"
 )
 
-// both starts each product as it is in production: each commit reaches the disk.
+// both starts each product with its defaults: each commit reaches the disk, and connections are few.
 func both(b *testing.B, f func(b *testing.B, s product)) {
-	b.Run("MariaDB", func(b *testing.B) { f(b, mariadb(b, "--innodb-flush-log-at-trx-commit=1")) })
-	b.Run("PostgreSQL", func(b *testing.B) { f(b, postgres(b, "-c", "fsync=on")) })
+	b.Run("MariaDB", func(b *testing.B) { f(b, mariadb(b, "--innodb-flush-log-at-trx-commit=1", "--max-connections=151")) })
+	b.Run("PostgreSQL", func(b *testing.B) { f(b, postgres(b, "-c", "fsync=on", "-c", "max_connections=100")) })
 }
 
 func median(all []time.Duration) time.Duration {

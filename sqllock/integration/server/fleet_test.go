@@ -175,10 +175,17 @@ func burst(t *testing.T, d *sqllock.Driver) (stop func()) {
 
 func TestPoolOfOpen(t *testing.T) {
 	on(t, func(t *testing.T, admin product) {
+		t.Run("grows on a large server", func(t *testing.T) {
+			s, sessions := admin.withUser(t, "large", 100), admin.sessionsOf(t, "large")
+			s.table = "large"
+			burst(t, s.open(t))
+			eventually(t, "the pool has grown", func() bool { return sessions() >= 12 })
+		})
+
 		t.Run("renews in a burst, and shrinks after it", func(t *testing.T) {
 			s, sessions := admin.withUser(t, "usual", 100), admin.sessionsOf(t, "usual")
 			s.table = "usual"
-			d := s.open(t)
+			d := s.withParameter("pool_max_conns=5").open(t) // the smallest default
 			held := mustAcquire(t, d, "held", 3*time.Second)
 
 			stop, most := burst(t, d), 0
@@ -196,7 +203,7 @@ func TestPoolOfOpen(t *testing.T) {
 			eventually(t, "the pool keeps two connections", func() bool { return sessions() == 2 })
 		})
 
-		t.Run("has the size of its URL", func(t *testing.T) {
+		t.Run("has the size in its URL", func(t *testing.T) {
 			s, sessions := admin.withUser(t, "sized", 100), admin.sessionsOf(t, "sized")
 			s.table = "sized"
 			burst(t, s.withParameter("pool_max_conns=9").open(t))
