@@ -3,6 +3,7 @@ package record
 import (
 	"context"
 	"database/sql"
+	"encoding/hex"
 	"fmt"
 	"time"
 
@@ -33,9 +34,9 @@ type row struct {
 	hasStandby   bool // commits on the server wait for a synchronous standby
 }
 
-// maxLiteral is the size of the largest result that is sent to MySQL as a literal. The driver needs a second round trip
-// for a statement with parameters, but a literal is twice as long and counts against max_allowed_packet.
-const maxLiteral = 16 << 10
+// maxHexResult is the size of the largest result that is sent to MySQL as hexadecimal digits. No character set changes
+// those, but they are twice as long, and count against max_allowed_packet.
+const maxHexResult = 16 << 10
 
 // read returns the record, or sqlrole.ErrReadOnly if the server's data may be outdated.
 func (e entry) read(ctx context.Context, db sqltx.Conn) (r row, err error) {
@@ -99,17 +100,25 @@ func (e entry) write(ctx context.Context, tx sqltx.Conn, r, before row) (bool, e
 
 // writeMySQL inserts or updates. An upsert would not report whether it wrote: with clientFoundRows, an unchanged row
 // counts the same as an inserted one.
+//
+// The result is a parameter, because a tracer may record the text. So are all other values, or each text would be a new
+// one for a proxy that caches prepared statements.
 func (e entry) writeMySQL(ctx context.Context, tx sqltx.Conn, r, before row, window int64) (bool, error) {
-	result, args := "?", []any{r.result}
-	if len(r.result) <= maxLiteral {
-		result, args = fmt.Sprintf("X'%x'", r.result), nil
+	digits := func(text string) string { return hex.EncodeToString([]byte(text)) }
+	placeholder, result := "?", any(r.result)
+	if len(r.result) <= maxHexResult {
+		placeholder, result = "UNHEX(?)", hex.EncodeToString(r.result)
 	}
-	set := fmt.Sprintf("SET ends = %s + %d, run = X'%x', hold = X'%x', token = %d, result = %s",
-		e.now(), window, r.run, r.hold, r.token, result)
-	q := fmt.Sprintf("INSERT INTO %s %s, name = X'%x'", e.table, set, e.key)
+
+	// Without a lock the hold is empty, and such a parameter is NULL in one mode of MariaDB.
+	set := "SET ends = " + e.now() + " + ?, run = UNHEX(?), hold = COALESCE(UNHEX(?), X''), token = ?, result = " + placeholder
+	args := []any{window, digits(r.run), digits(r.hold), r.token, result, digits(e.key)}
+	q := "INSERT INTO " + e.table + " " + set + ", name = UNHEX(?)"
 	if before.exists {
-		q = fmt.Sprintf("UPDATE %s %s WHERE name = X'%x' AND run = X'%x'", e.table, set, e.key, before.run)
+		q = "UPDATE " + e.table + " " + set + " WHERE name = UNHEX(?) AND run = UNHEX(?)"
+		args = append(args, digits(before.run))
 	}
+
 	n, err := tx.Exec(ctx, q, args...)
 	const duplicateKey = 1062
 	if sqlerr.Of(err).MySQL == duplicateKey {

@@ -9,7 +9,7 @@
 -- Times are microseconds since 1970 on the server's clock, whatever the session's time zone. Arguments are written into
 -- the text as numbers and hexadecimal literals. So each statement is one round trip with any pool settings, and no SQL
 -- mode, character set or collation changes the meaning of a value. That includes the empty text, whose usual literal is
--- NULL in one mode of MariaDB.
+-- NULL in one mode of MariaDB. mysqlbind.go has the exception for results.
 
 -- name: now
 -- It has one value throughout a statement.
@@ -197,6 +197,11 @@ WHERE k = $1 AND {now} < $3 AND {unchanged} AND {writable};
 {nowait} INSERT IGNORE INTO {lock} (k, name, rev, kind, lim, last, until, changed, state)
 SELECT k, name, rev, kind, lim, last, until, changed, state FROM ($2) AS v
 WHERE {now} BETWEEN $3 AND $4 AND NOT {read_only};
+
+-- name: insert_one
+-- The same for one row, without a derived table. It has the arguments of swap_one, and the name $15.
+{nowait} INSERT IGNORE INTO {lock} (k, name, rev, kind, lim, last, until, changed, state)
+SELECT $1, $15, $3, $4, $5, $6, $7, $8, $9 FROM DUAL WHERE {now} BETWEEN $10 AND $11 AND NOT {read_only};
 
 -- name: revisions
 SELECT k, rev FROM {lock} WHERE k IN ($1);

@@ -30,7 +30,7 @@ var roundTripTargets = map[string]figures{
 }
 
 var mysqlTargets = figures{caseCycle: 2.4, caseConcurrent: 2.6, caseHandover: 4.5, caseGap: 5, caseShare: 0.7,
-	caseFence: 3, caseFenceNew: 3, caseOnce: 4}
+	caseFence: 3, caseFenceNew: 3, caseOnce: 5} // The statement that stores a result is prepared first.
 
 // hasTargets reports whether the row measures pawl, and not a peer.
 func (r *row) hasTargets() bool { return isPawl(r.client) || r.client == transactionClient }
