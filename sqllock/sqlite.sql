@@ -38,6 +38,12 @@ SELECT 0;
 -- name: columns
 SELECT name, type || IIF("notnull", ' not null', '') || IIF(pk, ' primary key', '') FROM pragma_table_info($2);
 
+-- name: contents
+-- Whether the database is in WAL mode, and whether it has any table or view besides $1. Both are read in one transaction.
+SELECT journal_mode = 'wal', EXISTS (
+	SELECT 1 FROM sqlite_schema WHERE tbl_name COLLATE NOCASE NOT IN ($1) AND tbl_name NOT GLOB 'sqlite_*'
+) FROM pragma_journal_mode;
+
 -- name: state
 SELECT version, boot, floor, horizon, swept FROM {state} WHERE one = 1;
 

@@ -3,44 +3,36 @@ package sqllock
 import (
 	"context"
 	"fmt"
-	"log/slog"
+
+	"github.com/pawl-lock/pawl/driver"
 )
 
-// This file switches a SQLite database to WAL mode. In any other mode, a long read of the application blocks renewals.
-// The mode stays with the file, and changes how it must be backed up, so the switch of a database in use is announced.
+// This file switches a SQLite database to WAL mode. In any other mode, a long read blocks renewals. The mode stays with the
+// file, and changes how it must be backed up, so an application's database is never switched.
 
-// enableWAL switches the database to WAL mode, and logs a warning if it had content in another mode.
+// enableWAL switches a database that has nothing but the driver's tables. It refuses to add those to an application's
+// database in another mode, and accepts one that has them.
 func (d *Driver) enableWAL(ctx context.Context) error {
-	var announce bool
-	err := d.withConn(ctx, "enable WAL mode", never, func(ctx context.Context, c *conn) (err error) {
-		announce, err = c.hasContentWithoutWAL(ctx)
-		if err != nil {
+	return d.withConn(ctx, "enable WAL mode", never, func(ctx context.Context, c *conn) error {
+		var hasWAL, hasOthers bool
+		names := c.tables.all()
+		if err := c.query(ctx, "contents", into(&hasWAL, &hasOthers), names); err != nil || hasWAL {
 			return err
 		}
-		return c.switchToWAL(ctx)
+
+		missing, err := c.checkTables(ctx)
+		switch {
+		case err != nil:
+			return err
+		case !hasOthers:
+			return c.switchToWAL(ctx)
+		case len(missing) < len(names):
+			return nil
+		}
+		return fmt.Errorf("%s has other tables and is not in WAL mode, so a long read would end leases. Give the locks a file "+
+			"of their own. Or run PRAGMA journal_mode = WAL on this one, and from then on back it up with VACUUM INTO, "+
+			"since a plain copy can lack rows: %w", d.address, driver.ErrInvalid)
 	})
-
-	if err == nil && announce {
-		slog.Warn("sqllock: switched the database to WAL mode, in which a plain copy of the file can lack rows: "+
-			"back it up with VACUUM INTO instead", "file", d.address)
-	}
-	return err
-}
-
-// hasContentWithoutWAL reports whether the database has any table or view, and is not in WAL mode.
-//
-// It reads the content first. Another process that opens the same new file creates its tables only after its switch, so
-// a caller that has seen those tables also sees WAL mode.
-func (c *conn) hasContentWithoutWAL(ctx context.Context) (bool, error) {
-	var hasContent bool
-	err := c.sql.QueryRowContext(ctx, "SELECT EXISTS (SELECT 1 FROM sqlite_schema)").Scan(&hasContent)
-	if err != nil || !hasContent {
-		return false, err
-	}
-
-	var mode string
-	err = c.sql.QueryRowContext(ctx, "PRAGMA journal_mode").Scan(&mode)
-	return mode != "wal", err
 }
 
 func (c *conn) switchToWAL(ctx context.Context) error {

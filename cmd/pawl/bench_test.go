@@ -23,29 +23,6 @@ func (s *sandbox) bench(benchCase string, flags ...string) string {
 	return p.err.String()
 }
 
-func TestBenchAnnouncesTheSwitchToWALOnce(t *testing.T) {
-	t.Parallel()
-	for _, c := range []struct {
-		flags    []string
-		warnings int
-	}{
-		{nil, 1},
-		{[]string{"--quiet"}, 0},
-	} {
-		s := onApplicationDatabase(t)
-		if stderr := s.bench("handover", c.flags...); strings.Count(stderr, "WAL mode") != c.warnings {
-			t.Errorf("%q: want %d warnings, got %q", c.flags, c.warnings, stderr)
-		}
-		if mode := s.sqlite("app.db", "PRAGMA journal_mode"); mode != "wal" {
-			t.Errorf("%q: the mode is %s", c.flags, mode)
-		}
-
-		if stderr := s.bench("uncontended-1"); strings.Contains(stderr, "WAL mode") {
-			t.Errorf("%q: a later run printed %q", c.flags, stderr)
-		}
-	}
-}
-
 // wantAnnouncement checks that a text precedes the first step of pawl bench if something stays, and otherwise is absent.
 func wantAnnouncement(t *testing.T, stderr, text string, stays bool) {
 	t.Helper()

@@ -34,32 +34,56 @@ func (s *sandbox) sqlite(file, statements string) string {
 	return strings.TrimSpace(p.out.String())
 }
 
-func TestSwitchToWALIsAnnouncedOnce(t *testing.T) {
+func TestNoCommandChangesTheModeOfAnApplicationsDatabase(t *testing.T) {
 	t.Parallel()
-	for _, args := range [][]string{{"run", "x", "--", "true"}, {"acquire", "--ttl", "1m", "x"}} {
-		s := onApplicationDatabase(t)
-		s.expect(0, "", "ls")
-		if mode := s.sqlite("app.db", "PRAGMA journal_mode"); mode != "delete" {
-			t.Errorf("pawl ls has changed the mode to %s", mode)
+	s := onApplicationDatabase(t)
+	s.expect(0, "", "ls")
+	for _, args := range [][]string{
+		{"run", "x", "--", "true"}, {"acquire", "--ttl", "1m", "x"}, {"bench", "--case", "handover", "--duration", "50ms"},
+	} {
+		refused := s.start(args...)
+		if refused.code() == 0 {
+			t.Errorf("pawl %s has succeeded", args[0])
 		}
-
-		first := s.start(args...)
-		first.wantCode(0)
-		for _, part := range []string{s.path("app.db"), "WAL mode", "can lack rows", "VACUUM INTO"} {
-			first.wantErr(part)
+		for _, part := range []string{s.path("app.db"), "a file of their own", "PRAGMA journal_mode = WAL"} {
+			refused.wantErr(part)
 		}
-		if strings.Count(first.err.String(), "\n") != 1 || strings.Contains(first.out.String(), "WAL mode") {
-			t.Errorf("%s printed %q, and %q on stderr", args[0], first.out.String(), first.err.String())
-		}
-
-		for _, file := range []string{"app.db", "new.db"} {
-			later := s.start("run", "--backend", "sqlite://"+s.path(file), "y", "--", "true")
-			later.wantCode(0)
-			if got := later.err.String(); got != "" {
-				t.Errorf("a run on %s printed %q", file, got)
-			}
+		if got := s.sqlite("app.db", "PRAGMA journal_mode; SELECT count(*) FROM sqlite_schema"); got != "delete\n1" {
+			t.Fatalf("VIOLATION: after pawl %s, the mode and the number of tables are %q", args[0], got)
 		}
 	}
+
+	s.sqlite("app.db", "PRAGMA journal_mode = WAL")
+	for _, file := range []string{"app.db", "new.db"} {
+		later := s.start("run", "--backend", "sqlite://"+s.path(file), "y", "--", "true")
+		later.wantCode(0)
+		if got := later.err.String(); got != "" {
+			t.Errorf("a run on %s printed %q", file, got)
+		}
+	}
+}
+
+// A migration has created the tables. Without WAL mode, the command of docs/sql.md still makes a whole backup.
+func TestBackupOfADatabaseThatKeepsItsMode(t *testing.T) {
+	t.Parallel()
+	s := onApplicationDatabase(t)
+	s.sqlite("app.db", s.expect(0, "", "schema", "--dialect", "sqlite"))
+
+	s.startCommand(exec.Command("sh", "-c", "exec "+strings.ReplaceAll(backupCommand(t), "/srv", s.dir))).wantCode(0)
+	if got := s.sqlite("backup.db", "SELECT count(*) FROM orders; PRAGMA integrity_check"); got != "50\nok" {
+		t.Errorf("VIOLATION: the backup has %q, want 50 orders and no damage", got)
+	}
+	if mode := s.sqlite("app.db", "PRAGMA journal_mode"); mode != "delete" {
+		t.Errorf("the mode is %s", mode)
+	}
+}
+
+func backupCommand(t *testing.T) string {
+	command := regexp.MustCompile(`pawl run .*sqlite3 .*`).FindString(pages(t)["docs/sql.md"])
+	if command == "" {
+		t.Fatal("docs/sql.md has no backup command")
+	}
+	return command
 }
 
 // keepLocking acquires and releases a lock in a database until the test ends. It stands for the renewals during the
@@ -90,11 +114,8 @@ func keepLocking(t *testing.T, file string) *atomic.Int64 {
 // The command of docs/sql.md ends while locks keep writing, and its copy has the rows that a plain copy lacks.
 func TestBackupUnderALock(t *testing.T) {
 	t.Parallel()
-	command := regexp.MustCompile(`pawl run .*sqlite3 .*`).FindString(pages(t)["docs/sql.md"])
-	if command == "" {
-		t.Fatal("docs/sql.md has no backup command")
-	}
-	s := onApplicationDatabase(t)
+	command, s := backupCommand(t), onApplicationDatabase(t)
+	s.sqlite("app.db", "PRAGMA journal_mode = WAL")
 	s.sqlite("app.db", "CREATE TABLE photos AS SELECT zeroblob(1000000) FROM generate_series(1, 100)")
 	holder, _ := s.hold(holds)
 

@@ -220,7 +220,7 @@ func (o *options) run(cmd *cobra.Command) (err error) {
 	}
 	ctx, stop := console.Interruptible(cmd.Context())
 	defer stop()
-	o.announce(ctx, p)
+	o.announce(p)
 	rs, cut := p.Run(ctx)
 	line.Clear()
 	if err := o.print(cmd.OutOrStdout(), html, rs); err != nil {

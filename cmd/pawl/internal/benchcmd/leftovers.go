@@ -1,11 +1,9 @@
 package benchcmd
 
 import (
-	"context"
 	"net/url"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/backend"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/bench"
@@ -28,15 +26,13 @@ const (
 )
 
 // announce tells the user of the lasting effects of p.
-func (o *options) announce(ctx context.Context, p *bench.Plan) {
+func (o *options) announce(p *bench.Plan) {
+	if o.Quiet {
+		return
+	}
 	for _, target := range p.Targets {
-		if !o.Quiet {
-			for _, text := range leftovers(target.URL, p.Cases) {
-				p.Note(target.Backend + ": " + text)
-			}
-		}
-		if backend.Kind(target.URL) == "sqlite" {
-			openFirst(ctx, target.URL, p.Timeout)
+		for _, text := range leftovers(target.URL, p.Cases) {
+			p.Note(target.Backend + ": " + text)
 		}
 	}
 }
@@ -65,16 +61,4 @@ func leftovers(raw string, cases []bench.Case) []string {
 		texts = append(texts, records)
 	}
 	return texts
-}
-
-// openFirst opens a SQLite file before a worker does. Whoever switches it to WAL mode logs the warning, and the log of a
-// worker is not shown. A failure is left to the workers, which report it.
-func openFirst(ctx context.Context, raw string, timeout time.Duration) {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-
-	d, err := bench.OpenStore(ctx, raw)
-	if err == nil {
-		d.Close()
-	}
 }
