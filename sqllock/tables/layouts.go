@@ -17,7 +17,8 @@ import (
 // deletes by the key alone, or takes over a row that has not expired, ends pawl's hold, which learns of it at its next
 // renewal.
 //
-// A release deletes the whole row, so the table must hold nothing but locks. Expired rows of pawl's own holders are
+// A release deletes the whole row, so the table must hold nothing but locks. An expired row without a holder shows that
+// it has more, and acquiring that name is an error that matches pawl.ErrInvalid. Expired rows of pawl's own holders are
 // deleted after ten minutes. In a column of whole seconds pawl's holds end up to a second late, and the other programs
 // need a margin of one second.
 type Plain struct {
@@ -102,8 +103,12 @@ type ShedLock struct {
 
 	// ClientClock is for services that do not say usingDbTime(): expiry is then decided by the clock of each client,
 	// and written as the wall clock of this zone: time.UTC for forceUtcTimeZone(), else the default zone of their JVMs.
-	// Whatever the clocks differ by is missing from, or added to, every hold; a zone with summer time ends or prolongs
-	// holds by an hour twice a year. Default: nil, which is the database's clock in UTC, as usingDbTime() has it.
+	// Whatever the clocks differ by is missing from, or added to, every hold; the end of summer time can prolong
+	// a hold by an hour. Default: nil, which is the database's clock in UTC, as usingDbTime() has it.
+	//
+	// The first call returns pawl.ErrInvalid if another program has locked a row between 15 minutes and 14 hours in the
+	// future, as a JVM east of this clock's zone does. One to the west cannot be recognized.
+	//
 	// SQLite ignores it: times are milliseconds since 1970 on the machine's clock, as sqlite-jdbc writes them.
 	ClientClock *time.Location
 

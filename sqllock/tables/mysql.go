@@ -53,6 +53,15 @@ func (m mysql) now(c clock, _ *table) string {
 	return m.micros(c, "UTC_TIMESTAMP(6)")
 }
 
+// after is NULL for a time that the server cannot convert, as after 2038 in some versions.
+func (m mysql) after(s *statement, _ *table, us int64) string {
+	c := s.driver.layout.clock
+	if !c.local {
+		return ""
+	}
+	return m.micros(c, fmt.Sprintf("FROM_UNIXTIME(UNIX_TIMESTAMP() + (MICROSECOND(NOW(6)) + %d) * 0.000001)", us))
+}
+
 func (mysql) readOnly() string { return role.MySQLReadOnly }
 func (mysql) writable() string { return " AND NOT " + role.MySQLReadOnly }
 func (mysql) durable() string  { return "" }

@@ -97,7 +97,7 @@ func (p *poller) pollBatch(ctx context.Context, t *table, places []*place) error
 	for i, w := range places {
 		keys[i] = p.driver.storedName(w.req.Name)
 	}
-	snap, err := p.driver.read(ctx, t, keys...)
+	snap, err := p.driver.read(ctx, t, nil, keys...)
 	if err != nil {
 		return err
 	}

@@ -54,6 +54,13 @@ func (postgres) now(c clock, t *table) string {
 	return epoch("(clock_timestamp() AT TIME ZONE 'UTC')")
 }
 
+func (p postgres) after(s *statement, t *table, us int64) string {
+	if !s.driver.layout.clock.local || t.zoned {
+		return ""
+	}
+	return epoch("(clock_timestamp() + " + p.num(s, us) + " * interval '1 microsecond')::timestamp")
+}
+
 func (postgres) readOnly() string { return role.PostgresReadOnly }
 func (postgres) writable() string { return "" }
 func (postgres) durable() string  { return " AND " + sqltext.PostgresDurable }

@@ -2,6 +2,7 @@ package tables
 
 import (
 	"cmp"
+	"database/sql"
 	"fmt"
 	"regexp"
 	"strconv"
@@ -24,6 +25,9 @@ var holderPattern = sync.OnceValue(func() *regexp.Regexp { // Most programs that
 })
 
 const kept = "kept/"
+
+// idPattern matches a text that begins with the ID of a hold, in a LIKE.
+const idPattern = "________-____-____-____-____________:%"
 
 func isID(s string) bool {
 	id, _, _, own := parse(s)
@@ -103,4 +107,10 @@ type snapshot struct {
 	rows      map[string]*row // by key, exact bytes
 	order     []string        // as read
 	collision *row            // a row whose key equals a requested one only by the table's collation
+
+	ends  map[time.Duration]int64 // what the clock will show after each length; 0: unknown
+	ahead struct {                // see [Driver.joinRowAhead]
+		key []byte
+		at  sql.NullInt64
+	}
 }

@@ -48,12 +48,13 @@ func (sqlite) micros(c clock, column string) string {
 		"iif(substr(%[1]s, 11) GLOB '*[-+Zz]*', %[2]d, 0) END * 1000)", column, c.offset(time.Now()).Milliseconds())
 }
 
-func (sqlite) bytes(column string) string { return "CAST(" + column + " AS BLOB)" }
-func (sqlite) now(clock, *table) string   { return "" }
-func (sqlite) readOnly() string           { return "FALSE" } // There are no replicas, so no read is stale.
-func (sqlite) writable() string           { return "" }
-func (sqlite) durable() string            { return "" }
-func (sqlite) indexHint(*table) string    { return "" }
+func (sqlite) bytes(column string) string             { return "CAST(" + column + " AS BLOB)" }
+func (sqlite) now(clock, *table) string               { return "" }
+func (sqlite) after(*statement, *table, int64) string { return "" }
+func (sqlite) readOnly() string                       { return "FALSE" } // There are no replicas, so no read is stale.
+func (sqlite) writable() string                       { return "" }
+func (sqlite) durable() string                        { return "" }
+func (sqlite) indexHint(*table) string                { return "" }
 
 func (sqlite) deleteUnchanged(s *statement, _ *table, rows []*row) {
 	s.add("DELETE FROM %s WHERE %s", s.driver.quoted.table, s.driver.anyUnchanged(s, s.driver.quoted.key, rows))

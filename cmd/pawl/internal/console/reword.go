@@ -48,6 +48,7 @@ var rewordings = [][2]string{
 	{"everywhere, or another Options.Table", "everywhere, or another database"},
 	{"set Options.Table to another name, or drop", "use another database, or drop"},
 	{`in Options.Table as "schema.table"`, "as search_path in the URL"},
+	{"set ClientClock to the zone", "set clock in the URL to the zone"},
 	{"give the locks a pgx pool of at least", "allow pawl at least"},
 	{"to the primary, without an OnNotification handler", "to the primary"},
 	{"transactions, or give the locks a pool of their own", "transactions"},

@@ -65,6 +65,7 @@ func TestShedLock(t *testing.T) {
 			"zone":     {ClientClock: newYork},
 		} {
 			t.Run(clock, func(t *testing.T) {
+				db.Exec(t, "DELETE FROM shedlock") // pawl refuses the rows of another clock.
 				testSharedTable(t, db, startPeer(t, db, clock, zone), tables.New(db.DB, db.Dialect, opts), clock)
 			})
 		}

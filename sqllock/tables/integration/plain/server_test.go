@@ -46,6 +46,8 @@ func TestServer(t *testing.T) {
 		t.Run("cleanup", func(t *testing.T) { testCleanupDeletesExpiredRows(t, db) })
 		t.Run("cleanup_leaves_other_rows", func(t *testing.T) { testCleanupLeavesOtherRows(t, db) })
 		t.Run("other_columns", func(t *testing.T) { testOtherColumnNamesAndTypesWork(t, db) })
+		t.Run("free_rows", func(t *testing.T) { testRowThatIsFreedByUpdateIsNotTakenOver(t, db) })
+		t.Run("wider_table", func(t *testing.T) { testRowOfAWiderLockTableIsDeleted(t, db) })
 		t.Run("privileges", func(t *testing.T) { testDocumentedPrivilegesAreEnough(t, db) })
 		t.Run("lost_response", func(t *testing.T) { testLostResponseToRelease(t, db) })
 		if db.Name == "PostgreSQL" {

@@ -50,7 +50,8 @@ func testOtherProgramsAreExcluded(t *testing.T, db rowtest.Database) {
 		"client":   {Table: "shedlock", ClientClock: newYork},
 	} {
 		t.Run(clock, func(t *testing.T) {
-			if db.Dialect == sqltx.MySQL { // as ShedLock's documentation has it
+			db.Exec(t, "DROP TABLE IF EXISTS shedlock") // pawl refuses the rows of another clock.
+			if db.Dialect == sqltx.MySQL {              // as ShedLock's documentation has it
 				db.Exec(t,
 					"CREATE TABLE IF NOT EXISTS shedlock (name VARCHAR(64) NOT NULL, lock_until TIMESTAMP(3) NOT "+
 						"NULL, locked_at TIMESTAMP(3) NOT NULL DEFAULT CURRENT_TIMESTAMP(3), "+

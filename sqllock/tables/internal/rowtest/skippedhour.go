@@ -1,6 +1,7 @@
 package rowtest
 
 import (
+	"encoding/binary"
 	"os"
 	"regexp"
 	"testing"
@@ -32,4 +33,29 @@ func SkippedHourRemedy(t *testing.T) string {
 		t.Fatal("the manual has no statement that changes ShedLock's table")
 	}
 	return string(statement)
+}
+
+// ChangingZone returns a zone whose offset, in hours, changes once.
+func ChangingZone(t *testing.T, before int32, at time.Time, after int32) *time.Location {
+	t.Helper()
+	type period struct {
+		Offset       int32
+		Summer, Name uint8
+	}
+	file, err := binary.Append(nil, binary.BigEndian, struct { // RFC 8536, version 1
+		Magic   [20]byte
+		Counts  [6]int32
+		Change  int32
+		Next    uint8
+		Periods [2]period
+		Names   [2]byte
+	}{[20]byte{'T', 'Z', 'i', 'f'}, [6]int32{3: 1, 4: 2, 5: 2}, int32(at.Unix()), 1, [2]period{{Offset: before * 3600}, {Offset: after * 3600}}, [2]byte{'X'}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	zone, err := time.LoadLocationFromTZData("changing", file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return zone
 }
