@@ -4,7 +4,7 @@
 -- and {skip_locked} keep a statement from waiting for locked rows, and differ between the two products: see mysql.go.
 -- So does {update_waiting}, which lets a statement wait.
 -- {read_only} is the condition of package role. Every write checks it, because the server lets administrators write to
--- a replica. Any other word in braces stands for an earlier section.
+-- a replica. {same_tables} is that of package origin. Any other word in braces stands for an earlier section.
 --
 -- Times are microseconds since 1970 on the server's clock, whatever the session's time zone. Arguments are written into
 -- the text as numbers and hexadecimal literals. So each statement is one round trip with any pool settings, and no SQL
@@ -46,7 +46,7 @@ INSERT IGNORE INTO {state} (one, version, floor) VALUES (1, 2, 0);
 INSERT IGNORE INTO {state} (one, version, floor) SELECT 1, 2, 0 FROM DUAL WHERE NOT {read_only};
 
 -- name: handshake
-SELECT VERSION(), @@version_comment, @@max_allowed_packet, @@max_connections, {now};
+SELECT VERSION(), @@version_comment, @@max_allowed_packet, @@max_connections, {origin}, {now};
 
 -- name: is_table
 -- Whether a row of information_schema is about the table (schema, name). An empty schema is the default one.
@@ -68,10 +68,10 @@ SELECT {read_only};
 
 -- name: writable
 -- The condition of a write that may come from the cache, without a read that has checked the session.
-@@autocommit AND NOT {read_only}
+@@autocommit AND NOT {read_only} AND {same_tables}
 
 -- name: fields
-{read_only}, IF(@@autocommit, s.version, 0), s.floor, {now},
+{read_only}, IF({same_tables}, IF(@@autocommit, s.version, 0), -1), s.floor, {now},
 	l.name, l.rev, l.kind, l.lim, l.last, l.until, l.changed
 
 -- name: header

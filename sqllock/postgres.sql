@@ -2,7 +2,7 @@
 --
 -- {lock}, {process} and {state} stand for the quoted table names, {read_only} for the condition of package role, and any
 -- other word in braces for an earlier section. {durable} always holds, and makes the commit wait for the disk even if the
--- session has synchronous_commit off.
+-- session has synchronous_commit off. {same_tables} is the condition of package origin, and {state_name} a literal.
 -- Times are microseconds since 1970 on the server's clock. Lists are passed as JSON or as the text of an array, so that
 -- the statements need no array types of a particular Go driver and their text never changes.
 
@@ -38,7 +38,7 @@ CREATE TABLE IF NOT EXISTS {state} (
 INSERT INTO {state} (one, version, floor) VALUES (1, 2, 0) ON CONFLICT (one) DO NOTHING;
 
 -- name: handshake
-SELECT current_setting('server_version_num')::int, pg_backend_pid(), current_setting('max_connections')::int, {now};
+SELECT current_setting('server_version_num')::int, pg_backend_pid(), current_setting('max_connections')::int, {origin}, {now};
 
 -- name: exists
 -- Whether a table (schema, name) exists, and whether a schema does. An empty schema is the default one.
@@ -55,8 +55,12 @@ WHERE a.attnum > 0 AND NOT a.attisdropped AND a.attrelid =
 -- name: is_read_only
 SELECT {read_only};
 
+-- name: version
+-- That of the state row s, or why it does not count: see snapshot.scan.
+CASE WHEN NOT {same_tables} THEN -1 WHEN s.version IS NULL AND row_security_active({state_name}) THEN -2 ELSE s.version END
+
 -- name: fields
-{read_only}, s.version, s.floor, c.now, l.name, l.rev, l.kind, l.lim, l.last, l.until, l.changed
+{read_only}, {version}, s.floor, c.now, l.name, l.rev, l.kind, l.lim, l.last, l.until, l.changed
 
 -- name: header
 -- One row, even if the state table is empty.
@@ -82,7 +86,7 @@ c.version = 2 AND c.floor < c.now AND c.now <= $8::bigint AND {durable}
 -- constant parts of the state). The token is the current time. It reads the row once, and returns that and whether it has
 -- written it. A refusal locks nothing.
 WITH c AS (
-	SELECT s.version, s.floor, {now} AS now, l.name, l.rev, l.kind, l.lim, l.last, l.until, l.changed, l.state
+	SELECT {version} AS version, s.floor, {now} AS now, l.name, l.rev, l.kind, l.lim, l.last, l.until, l.changed, l.state
 	FROM {state} AS s LEFT JOIN {lock} AS l ON l.k = $1::bytea WHERE s.one = 1
 ), inserted AS (
 	INSERT INTO {lock} (k, name, rev, kind, lim, last, until, changed, state)
@@ -105,7 +109,7 @@ SELECT FALSE, c.*, (EXISTS (SELECT FROM inserted) OR EXISTS (SELECT FROM updated
 
 -- name: merged_result
 -- Which of the rows $1 were written by w, as a bit mask, and the others.
-SELECT FALSE, s.version, s.floor, c.now, l.name, l.rev, l.kind, l.lim, l.last, l.until, l.changed, l.state, m.mask
+SELECT FALSE, {version}, s.floor, c.now, l.name, l.rev, l.kind, l.lim, l.last, l.until, l.changed, l.state, m.mask
 FROM c CROSS JOIN (SELECT COALESCE(bit_or(1::bigint << (i::int - 1)), 0) AS mask FROM w) AS m
 LEFT JOIN {state} AS s ON s.one = 1
 LEFT JOIN LATERAL (
@@ -129,7 +133,7 @@ WITH c AS (
 		FOR UPDATE SKIP LOCKED
 	) AS f
 	WHERE l.k = f.k AND c.now <= $8::bigint AND c.now > (SELECT floor FROM {state} WHERE one = 1 AND version = 2)
-		AND {durable}
+		AND {same_tables} AND {durable}
 	RETURNING v.i
 )
 {merged_result};
@@ -144,7 +148,7 @@ WITH c AS (
 	FROM {merged_keys}, LATERAL (
 		SELECT k FROM {lock} WHERE k = v.k AND rev = ($2::bigint[])[v.i] FOR UPDATE SKIP LOCKED
 	) AS f
-	WHERE l.k = f.k AND (SELECT now BETWEEN $6::bigint AND $7::bigint FROM c)
+	WHERE l.k = f.k AND (SELECT now BETWEEN $6::bigint AND $7::bigint FROM c) AND {same_tables}
 	RETURNING v.i
 )
 {merged_result};
@@ -153,7 +157,7 @@ WITH c AS (
 -- The same for one row. Most of what a statement costs is the setup of its plan, so this one returns nothing.
 UPDATE {lock} SET rev = $4::bigint, last = $3::bigint, until = 0, changed = $5::bigint, state = '{}'
 WHERE k = (
-	SELECT k FROM {lock} WHERE k = $1::bytea AND rev = $2::bigint AND {now} BETWEEN $6::bigint AND $7::bigint
+	SELECT k FROM {lock} WHERE k = $1::bytea AND rev = $2::bigint AND {now} BETWEEN $6::bigint AND $7::bigint AND {same_tables}
 		AND CASE WHEN $8::text <> '' THEN set_config('synchronous_commit', $8::text, true) <> '' ELSE {durable} END
 	FOR UPDATE SKIP LOCKED
 );
@@ -167,7 +171,7 @@ WITH w AS (
 		rev = $3::bigint + (rev <> $2::bigint)::int,
 		state = $9::text || CASE WHEN $12::text = '' THEN '' ELSE substr(state, length($12::text) + 1) END
 	WHERE k = (
-		SELECT k FROM {lock} WHERE k = $1::bytea AND {now} BETWEEN $10::bigint AND $11::bigint
+		SELECT k FROM {lock} WHERE k = $1::bytea AND {now} BETWEEN $10::bigint AND $11::bigint AND {same_tables}
 			AND (rev = $2::bigint OR $12::text <> '' AND left(state, length($12::text)) = $12::text
 				AND last = $13::bigint AND lim = $14::bigint)
 			AND CASE WHEN $15::text <> '' THEN set_config('synchronous_commit', $15::text, true) <> '' ELSE {durable} END
@@ -184,7 +188,7 @@ WITH v AS (
 		x.last, x.until, x.changed, x.state
 	FROM json_to_recordset($1::json) AS x(k text, name text, was bigint, rev bigint, kind int, lim bigint,
 		last bigint, until bigint, changed bigint, state text)
-	WHERE {now} BETWEEN $3::bigint AND $4::bigint AND {durable}
+	WHERE {now} BETWEEN $3::bigint AND $4::bigint AND {same_tables} AND {durable}
 ), unlocked AS (
 	SELECT v.*, l.k AS locked FROM v, LATERAL (
 		SELECT k FROM {lock} WHERE k = v.k AND rev = v.was FOR UPDATE SKIP LOCKED
@@ -212,7 +216,7 @@ WITH w AS (
 	UPDATE {lock} AS l SET rev = $2::bigint, state = left(f.state, -2) || ',' || $3::text || ']}'
 	FROM (
 		SELECT state || '' AS state FROM {lock}
-		WHERE k = $1::bytea AND kind = $5::int AND last < $6::bigint AND {now} <= $6::bigint
+		WHERE k = $1::bytea AND kind = $5::int AND last < $6::bigint AND {now} <= $6::bigint AND {same_tables}
 			AND CASE WHEN $7::text <> '' THEN set_config('synchronous_commit', $7::text, true) <> '' ELSE {durable} END
 		LIMIT 1 FOR UPDATE SKIP LOCKED
 	) AS f
@@ -228,12 +232,15 @@ SELECT {fields}, l.state, COALESCE(l.rev = $2::bigint, FALSE)::int FROM {header}
 -- Renews holds in the row $1 and gives it the revision $2, if they are unchanged and the first has not expired at $3. The
 -- last one then expires at $4. See conflict.go.
 UPDATE {lock} SET rev = $2::bigint, until = GREATEST(until, $4::bigint), changed = {now}, state = {extended}
-WHERE k = (SELECT k FROM {lock} WHERE k = $1::bytea AND {now} < $3::bigint AND {unchanged} AND {durable} FOR UPDATE SKIP LOCKED);
+WHERE k = (
+	SELECT k FROM {lock} WHERE k = $1::bytea AND {now} < $3::bigint AND {unchanged} AND {same_tables} AND {durable}
+	FOR UPDATE SKIP LOCKED
+);
 
 -- name: awaited
 -- Selects the row $1 for an UPDATE that waits briefly if it is locked. Above READ COMMITTED such a wait would end in a
 -- serialization failure, so there a locked row is skipped.
-k = $1::bytea AND set_config('lock_timeout', '250ms', true) <> '' AND (
+k = $1::bytea AND {same_tables} AND set_config('lock_timeout', '250ms', true) <> '' AND (
 	current_setting('transaction_isolation') IN ('read committed', 'read uncommitted')
 	OR EXISTS (SELECT FROM {lock} WHERE k = $1::bytea FOR UPDATE SKIP LOCKED)
 )

@@ -124,11 +124,20 @@ type snapshot struct {
 	sent     time.Time // when the statement was sent
 	readOnly bool      // the server may be a replica, so the rows may be stale
 	version  sql.NullInt64
+	mark     int64 // otherTables or hiddenState, which a statement has returned in place of the version; otherwise 0
 	floor    int64 // the largest token of all deleted rows
 	records  map[string]*record
 	order    []*record       // as read
 	alive    map[string]bool // for the processes whose heartbeat was read
 }
+
+const (
+	otherTables = -1 // the connection finds other tables than the driver's first one: see package origin
+	hiddenState = -2 // there is no state row for this user, to whom row-level security applies
+)
+
+var errHidden = fmt.Errorf("row-level security hides the rows from this user, or the tables were emptied. Connect as their "+
+	"owner, or run CREATE POLICY pawl ON TABLE_NAME TO USER_NAME USING (true) for each: %w", driver.ErrDenied)
 
 func newSnapshot() *snapshot {
 	return &snapshot{sent: time.Now(), records: make(map[string]*record)}
@@ -148,6 +157,11 @@ func (s *snapshot) scan(scan scanner) error {
 	if err != nil {
 		return err
 	}
+	if v := s.version.Int64; v == otherTables || v == hiddenState {
+		s.mark = v
+		s.version = sql.NullInt64{}
+	}
+
 	s.Wall = s.Now
 	s.floor = floor.Int64
 	if !rev.Valid { // No name has a row, and this one is only the header.
@@ -163,9 +177,14 @@ func (s *snapshot) scan(scan scanner) error {
 	return nil
 }
 
-// check refuses tables of another layout, and sessions that do not commit. An empty state table is accepted.
-func (s *snapshot) check() error {
+// check refuses a snapshot of other tables, of hidden rows or of another layout, and sessions that do not commit. An empty
+// state table is accepted.
+func (c *conn) check(s *snapshot) error {
 	switch {
+	case s.mark == otherTables:
+		return c.origin.Elsewhere()
+	case s.mark == hiddenState:
+		return errHidden
 	case !s.version.Valid || s.version.Int64 == layout:
 		return nil
 	case s.version.Int64 == 0: // MySQL's statements report it so.
@@ -208,15 +227,15 @@ func (c *conn) load(ctx context.Context, names []string) (*snapshot, error) {
 			return nil, r.unreadable("it has the key of another name")
 		}
 	}
-	return s, c.driver.accept(s)
+	return s, c.accept(s)
 }
 
 // accept checks a snapshot, and updates the clock and the cache from it.
-func (d *Driver) accept(s *snapshot) error {
-	if err := s.check(); err != nil {
+func (c *conn) accept(s *snapshot) error {
+	if err := c.check(s); err != nil {
 		return err
 	}
-	if !s.readOnly && !d.product.embedded {
+	if d := c.driver; !s.readOnly && !d.product.embedded {
 		d.clock.observe(s.Now)
 		d.cache.putRead(s)
 	}

@@ -200,7 +200,7 @@ func (tx *sqliteTx) run(ctx context.Context, joined bool, f func() error) (err e
 	s := &tx.state
 	err = tx.conn.query(ctx, "state", into(&header.version, &s.boot, &s.floor, &s.horizon, &s.lastWrite))
 	if err == nil {
-		err = header.check()
+		err = tx.conn.check(&header)
 	}
 	if err != nil {
 		return err

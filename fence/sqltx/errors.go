@@ -18,15 +18,15 @@ var ErrEnded = errors.New("the transaction ended before its function returned: t
 	"roll back, change a table's definition on MySQL, or continue after a deadlock")
 
 // Conflict reports whether err is a database's response that the transaction collided with another one, so that a retry
-// can succeed: a deadlock, a serialization failure, a lock wait timeout on MySQL, or SQLITE_BUSY.
+// can succeed: a deadlock, a serialization failure, a lock wait timeout or a failed certification on MySQL, or SQLITE_BUSY.
 //
 // It knows the error types of pgx, lib/pq, bun's pgdriver, go-sql-driver/mysql and the common SQLite drivers, also
 // when they are wrapped. It does not read an error's text.
 func Conflict(err error) bool {
 	c := sqlerr.Of(err)
-	const deadlock, lockWaitTimeout, changedSinceRead, sqliteBusy = 1213, 1205, 1020, 5
+	const deadlock, lockWaitTimeout, changedSinceRead, notCertified, sqliteBusy = 1213, 1205, 1020, 3101, 5
 	return c.SQLState == "40001" || c.SQLState == "40P01" ||
-		c.MySQL == deadlock || c.MySQL == lockWaitTimeout || c.MySQL == changedSinceRead ||
+		c.MySQL == deadlock || c.MySQL == lockWaitTimeout || c.MySQL == changedSinceRead || c.MySQL == notCertified ||
 		c.SQLite&0xff == sqliteBusy
 }
 

@@ -26,7 +26,8 @@ type Plain struct {
 	// distributed_lock.
 	//
 	// Name the schema (on MySQL, the database) here and in Tokens if connections can be in different ones, as after
-	// USE or with another search_path. Otherwise a lock can have a holder in each schema.
+	// USE or with another search_path. Otherwise a call fails if its connection finds another table than the first
+	// one did, and processes whose first connections differ do not exclude each other.
 	Table string
 
 	// The names of its columns. Default: lock_key, lock_value, expire_time.
@@ -95,7 +96,8 @@ type ShedLock struct {
 	// Table is the name of the table, as the database has it; "schema.table" names a schema too. Default: shedlock.
 	//
 	// Name the schema (on MySQL, the database) here and in Tokens if connections can be in different ones, as after
-	// USE or with another search_path. Otherwise a lock can have a holder in each schema.
+	// USE or with another search_path. Otherwise a call fails if its connection finds another table than the first
+	// one did, and processes whose first connections differ do not exclude each other.
 	Table string
 
 	// The names of its columns, where they are not ShedLock's own.

@@ -124,9 +124,9 @@ func (m mysql) columns(s *statement) {
 	) AS i WHERE i.only = c.COLUMN_NAME), X'') AS one_index,
 	CASE COALESCE(CHARACTER_SET_NAME, 'utf8mb4') WHEN 'utf8mb4' THEN 4 WHEN 'utf8mb3' THEN 3 WHEN 'utf8' THEN 3
 		ELSE 1 END AS widest, COALESCE(COLLATION_NAME, X''),
-	DATA_TYPE = 'timestamp' AND @@session.time_zone <> @@global.time_zone AS zoned, @@autocommit AS commits
+	DATA_TYPE = 'timestamp' AND @@session.time_zone <> @@global.time_zone AS zoned, @@autocommit AS commits, %[4]s AS origin
 FROM information_schema.COLUMNS AS c WHERE TABLE_SCHEMA = %[2]s AND TABLE_NAME = %[3]s`,
-		noLimit, schema, m.text(s, name))
+		noLimit, schema, m.text(s, name), s.driver.findOrigin())
 }
 
 func (m mysql) reserveTokens(ctx context.Context, d *Driver, tx *sql.Conn, key string, now int64, span int) (last int64,

@@ -96,10 +96,10 @@ func (postgres) columns(s *statement) {
 		AND i.indisunique AND i.indisvalid AND i.indpred IS NULL AND i.indnkeyatts = 1 AND i.indkey[0] = a.attnum
 	), '') AS one_index,
 	CASE current_setting('server_encoding') WHEN 'UTF8' THEN 4 ELSE 1 END AS widest, COALESCE(c.collname, ''),
-	t.name = 'timestamp with time zone' AS zoned, TRUE AS commits
+	t.name = 'timestamp with time zone' AS zoned, TRUE AS commits, %s AS origin
 FROM pg_attribute AS a CROSS JOIN LATERAL (SELECT format_type(a.atttypid, NULL) AS name) AS t
 LEFT JOIN pg_collation AS c ON c.oid = a.attcollation
-WHERE a.attrelid = to_regclass(%s) AND a.attnum > 0 AND NOT a.attisdropped`, s.dollar(s.driver.quoted.table))
+WHERE a.attrelid = to_regclass(%s) AND a.attnum > 0 AND NOT a.attisdropped`, s.driver.findOrigin(), s.dollar(s.driver.quoted.table))
 }
 
 // reserveTokens reserves span tokens above all earlier ones of a name, and returns the first.

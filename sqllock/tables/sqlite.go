@@ -87,7 +87,7 @@ func (sqlite) columns(s *statement) {
 		SELECT MIN(i.name) FROM pragma_index_list(%[1]s, %[2]s) AS i WHERE i."unique" AND NOT i.partial
 		AND (SELECT count(*) = 1 AND MIN(k.cid) = c.cid FROM pragma_index_info(i.name, %[2]s) AS k)
 	), '') AS one_index,
-	4 AS widest, 'that it was declared with', FALSE AS zoned, TRUE AS commits
+	4 AS widest, 'that it was declared with', FALSE AS zoned, TRUE AS commits, NULL AS origin
 FROM pragma_table_info(%[1]s, %[2]s) AS c`, s.question(name), s.question(schema), s.question(l.until), l.unixMillis)
 }
 

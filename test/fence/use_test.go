@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/fence"
 	"github.com/pawl-lock/pawl/fence/sqltx"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/memlock"
 	"github.com/pawl-lock/pawl/record"
 	"github.com/pawl-lock/pawl/sqllock"
@@ -166,4 +168,96 @@ func TestRecordAfterUse(t *testing.T) {
 		}
 		wantShared(t, qualifier, "the record", runs == 1)
 	})
+}
+
+// changeTenant makes the only connection of a pool another tenant's.
+func changeTenant(t *testing.T, db *sql.DB, dialect sqltx.Dialect, tenant string) {
+	statement := "USE " + tenant
+	if dialect == sqltx.PostgreSQL {
+		statement = "SET search_path = " + tenant + ", public"
+	}
+	_, err := db.ExecContext(t.Context(), statement)
+	must(t, err)
+}
+
+func TestOneDriverStaysOnItsTables(t *testing.T) {
+	t.Parallel()
+	t.Run("MariaDB", func(t *testing.T) { testOneDriver(t, sqltest.StartMariaDB(t), sqltx.MySQL) })
+	t.Run("PostgreSQL", func(t *testing.T) { testOneDriver(t, sqltest.StartPostgres(t), sqltx.PostgreSQL) })
+}
+
+func testOneDriver(t *testing.T, server *sqltest.Server, dialect sqltx.Dialect) {
+	db := server.DB()
+	db.SetMaxOpenConns(1)
+	for _, tenant := range []string{"a", "b"} {
+		_, err := db.Exec("CREATE SCHEMA " + tenant)
+		must(t, err)
+		changeTenant(t, db, dialect, tenant)
+		createAll(t, db, dialect)
+	}
+
+	for name, newDriver := range lockDrivers {
+		d := newDriver(db, dialect)
+		defer d.Close()
+		changeTenant(t, db, dialect, "a")
+		held, err := acquireDirectly(t.Context(), d, "held", "1")
+		must(t, err)
+		freed, err := acquireDirectly(t.Context(), d, "freed", "2")
+		must(t, errors.Join(err, d.Release(t.Context(), freed, driver.End{})))
+
+		changeTenant(t, db, dialect, "b")
+		_, again := acquireDirectly(t.Context(), d, "held", "3")
+		_, ofFreed := acquireDirectly(t.Context(), d, "freed", "4")
+		_, ofNew := acquireDirectly(t.Context(), d, "new", "5")
+		_, inspected := d.(driver.Inspector).Inspect(t.Context(), "held")
+		for what, err := range map[string]error{"a held name": again, "a freed name": ofFreed, "a new name": ofNew, "Inspect": inspected} {
+			if err == nil || !strings.Contains(err.Error(), `Name the same schema in all processes, as in "a.`) || errors.Is(err, driver.ErrInvalid) {
+				t.Errorf("%s%s: %s, on the connection of another tenant: %v", testkit.ViolationIf(err == nil), name, what, err)
+			}
+		}
+		if err := d.Renew(t.Context(), []driver.Hold{held})[0]; err == nil || errors.Is(err, driver.ErrNotHeld) {
+			t.Errorf("%s: a renewal on the connection of another tenant: %v", name, err)
+		}
+
+		changeTenant(t, db, dialect, "a") // Only those calls have failed.
+		must(t, d.Renew(t.Context(), []driver.Hold{held})[0])
+		must(t, d.Release(t.Context(), held, driver.End{}))
+	}
+
+	var rows int
+	must(t, db.QueryRow("SELECT (SELECT COUNT(*) FROM b.pawl_lock) + (SELECT COUNT(*) FROM b.shedlock)").Scan(&rows))
+	if rows > 0 {
+		t.Errorf("VIOLATION: the other tenant's tables have %d rows", rows)
+	}
+}
+
+// Each tenant's search_path ends with the schema of the tables, which are later moved.
+func TestPostgresTenantsShareTablesInPublic(t *testing.T) {
+	t.Parallel()
+	db := sqltest.StartPostgres(t).DB()
+	db.SetMaxOpenConns(1)
+	createAll(t, db, sqltx.PostgreSQL)
+	_, err := db.Exec("CREATE SCHEMA a; CREATE SCHEMA b")
+	must(t, err)
+
+	var drivers []driver.Driver
+	changeTenant(t, db, sqltx.PostgreSQL, "a")
+	for _, newDriver := range lockDrivers {
+		d := newDriver(db, sqltx.PostgreSQL)
+		defer d.Close()
+		_, err := acquireDirectly(t.Context(), d, "x", "1")
+		must(t, err)
+		drivers = append(drivers, d)
+	}
+
+	changeTenant(t, db, sqltx.PostgreSQL, "b")
+	for _, change := range []string{"SELECT", "ALTER TABLE pawl_lock SET SCHEMA b; ALTER TABLE shedlock SET SCHEMA b"} {
+		_, err := db.Exec(change)
+		must(t, err)
+		for _, d := range drivers {
+			if _, err := acquireDirectly(t.Context(), d, "x", "2"); !errors.Is(err, driver.ErrHeld) {
+				t.Errorf("%safter %s: %v", testkit.ViolationIf(err == nil), change, err)
+			}
+		}
+	}
 }

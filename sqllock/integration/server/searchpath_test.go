@@ -185,3 +185,38 @@ func TestRemedyForRowSecurityAdmitsOnlyItsUser(t *testing.T) {
 		t.Errorf("%safter a DELETE of the public role: %v", testkit.ViolationIf(err == nil), err)
 	}
 }
+
+func TestPostgresRowsThatArePrivateAreNotShownAsFree(t *testing.T) {
+	t.Parallel()
+	s := postgres(t)
+	mustAcquire(t, s.open(t), "held", time.Minute)
+	app := s.withUser(t, "app", 100)
+	each := func(statement string) {
+		for _, table := range []string{"pawl_lock", "pawl_lock_process", "pawl_lock_state"} {
+			s.exec(t, strings.NewReplacer("TABLE_NAME", table, "USER_NAME", "app").Replace(statement))
+		}
+	}
+	each("GRANT SELECT, INSERT, UPDATE, DELETE ON TABLE_NAME TO app; ALTER TABLE TABLE_NAME ENABLE ROW LEVEL SECURITY")
+
+	d := app.onCallersPool(t)
+	_, err := d.Inspect(within(t, soon), "held")
+	testkit.WantClass(t, "Inspect", err, driver.ErrDenied, "row-level security")
+	if err == nil {
+		t.FailNow()
+	}
+	listed := errors.New("no error")
+	for _, listed = range d.List(within(t, soon), "") {
+	}
+	testkit.WantClass(t, "List", listed, driver.ErrDenied, "row-level security")
+	testkit.WantClass(t, "Try", try(t, d, "held"), driver.ErrDenied, "row-level security")
+
+	each(regexp.MustCompile(`CREATE POLICY .*\(true\)`).FindString(err.Error()))
+	if r, err := d.Inspect(within(t, soon), "held"); err != nil || len(r.Holds) != 1 {
+		t.Errorf("with the policy: %+v, %v", r, err)
+	}
+
+	each("DELETE FROM TABLE_NAME") // A user with a policy still restores the state row.
+	check(t, try(t, app.onCallersPool(t), "after emptying"))
+	each("DELETE FROM TABLE_NAME")
+	check(t, try(t, app.open(t), "after emptying"))
+}

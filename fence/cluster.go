@@ -1,0 +1,99 @@
+package fence
+
+// This file has what Do does differently on a member of a MySQL cluster. Such a member may lag, and finds a claim in conflict
+// with another member's only when it commits.
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+
+	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/fence/sqltx"
+	"github.com/pawl-lock/pawl/internal/drivers/sqlerr"
+)
+
+// cluster is the kind of cluster that a server belongs to.
+type cluster uint8
+
+const (
+	singleNode cluster = iota
+	galera
+	group // Group Replication
+)
+
+// findCluster examines a server of the MySQL dialect. One that refuses to say counts as a member of a group: the result is
+// cached, and a wrong "no" could lose updates, while a wrong "yes" only costs a statement.
+func findCluster(ctx context.Context, db sqltx.Conn) (cluster, error) {
+	var variable string
+	err := db.Row(ctx, "SHOW GLOBAL VARIABLES WHERE variable_name IN ('group_replication_group_name', 'wsrep_on') "+
+		"AND LENGTH(value) > 0 AND value <> 'OFF'", nil, &variable, new(string))
+	switch {
+	case errors.Is(err, sql.ErrNoRows):
+		return singleNode, nil
+	case sqlerr.Of(err).MySQL != 0:
+		return group, nil
+	case variable == "wsrep_on":
+		return galera, nil
+	}
+	return group, err
+}
+
+// claimAndRunInGroup is claimAndRun with the savepoint of Whole before the claim. Group Replication rolls back a claim that
+// conflicts with another member's commit, and never reports that if the next statement is SAVEPOINT.
+func (t knownTable) claimAndRunInGroup(ctx context.Context, tx sqltx.Tx, l *pawl.Lease, work func() error) error {
+	// The savepoint detects a rollback only if InnoDB is already part of the transaction. The probe ensures that, and
+	// must take no snapshot. So it reads no row, and has NOW(): a query cache takes one for each query that it may store.
+	if err := t.probe(ctx, tx, "1 = 0 AND NOW() IS NULL"); err != nil {
+		return fmt.Errorf("fence: claim %q: %w", l.Name(), err)
+	}
+
+	var claimErr error
+	err := sqltx.Whole(ctx, t.Dialect, tx, func() error {
+		claimErr = t.claimFirst(ctx, tx, l)
+		if claimErr != nil {
+			return claimErr
+		}
+		return work()
+	})
+	if claimErr != nil { // No work has run, so the outcome is known even if the savepoint is gone.
+		return claimErr
+	}
+	return err
+}
+
+// keepOnlyClaim undoes the work of a function that has failed with workErr, so that the claim can be committed alone. If it
+// returns an error, the transaction must be rolled back, and that error is the attempt's.
+func (t knownTable) keepOnlyClaim(ctx context.Context, tx sqltx.Tx, l *pawl.Lease, workErr error) error {
+	if isConflict(workErr) {
+		return workErr
+	}
+
+	_, err := tx.Exec(ctx, "ROLLBACK TO SAVEPOINT pawl_work") // that of sqltx.Whole
+	if err == nil && t.cluster == group {                     // There the claim has been undone too.
+		err = t.claim(ctx, tableClaim{tx: tx, resource: l.Name()}, l)
+	}
+
+	const notInEngine = 1181 // Group Replication has rolled the transaction back, for another member's claim.
+	switch {
+	case err == nil, isConflict(err):
+		return err
+	case sqlerr.Of(err).MySQL == notInEngine:
+		return fmt.Errorf("fence: %q: %w: %w", l.Name(), ErrReadFirst, err)
+	case errors.Is(err, ErrStale):
+		return errors.Join(workErr, err)
+	}
+	return workErr // The function, its context or the server has ended the transaction. Whole finds out which.
+}
+
+// checkedFailure returns the error of an attempt whose function has failed, given the result of committing its claim alone.
+func checkedFailure(workErr, commitErr error) error {
+	switch {
+	case commitErr == nil:
+		return workErr
+	case isConflict(commitErr):
+		return commitErr
+	}
+	return fmt.Errorf("%w (it may have read outdated rows, since its claim was not confirmed: %v)", workErr, commitErr)
+}
