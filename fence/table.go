@@ -42,10 +42,10 @@ type Table struct {
 	// with another search_path. Otherwise each schema has its own high-water marks, and a stale holder can be admitted.
 	Name string
 
-	// Idle is how long a function under Do may go without sending a statement. After that the server ends its
-	// transaction, so that a paused holder does not block the next one. A shorter timeout of the session takes
-	// precedence. Default: a minute. PostgreSQL only; on MariaDB set idle_write_transaction_timeout, and on MySQL
-	// wait_timeout.
+	// Idle is how long a transaction may go without sending a statement after its claim. After that the server ends it, so
+	// that a paused holder does not block the next one. Do keeps a shorter timeout of the session, and Claim keeps any
+	// that the session or the transaction has. Default: a minute. PostgreSQL only; on MariaDB set
+	// idle_write_transaction_timeout, and on MySQL wait_timeout.
 	Idle time.Duration
 }
 
@@ -76,9 +76,7 @@ const maxResource = 1024
 // On a server that takes the snapshot at BEGIN, such as TiDB, even a claim that comes first can get ErrReadFirst. So can
 // a serializable one that had to wait on MariaDB with innodb_snapshot_isolation.
 //
-// Claim does not apply [Table.Idle], so a holder that is paused inside tx blocks the next one until the server ends tx.
-// On PostgreSQL, send SET LOCAL idle_in_transaction_session_timeout, which may precede the claim. For MySQL and MariaDB,
-// see the settings at Table.Idle.
+// On PostgreSQL, Claim limits how long tx may be idle from then on, unless the caller has: see [Table.Idle].
 //
 // A holder that runs several transactions must claim in each. A transaction under several locks claims each resource
 // with its own lease, before any other read.

@@ -92,7 +92,7 @@ func (e entry) write(ctx context.Context, tx sqltx.Conn, r, before row) (bool, e
 		"ON CONFLICT (name) DO UPDATE SET ends = excluded.ends, run = excluded.run, hold = excluded.hold, " +
 		"token = excluded.token, result = excluded.result WHERE old.run = $7"
 	if e.Dialect == fence.PostgreSQL {
-		q += " RETURNING " + sqltext.PostgresDurable
+		q += " RETURNING " + sqltext.PostgresDurable + ", " + sqltext.PostgresDefaultIdle(0)
 	}
 	n, err := tx.Exec(ctx, e.Dialect.Place(q), []byte(e.key), window, r.run, r.hold, r.token, r.result, before.run)
 	return err == nil && n > 0, err

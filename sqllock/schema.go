@@ -101,13 +101,8 @@ func (c textConn) Row(ctx context.Context, text string, args []any, dest ...any)
 // checkTables compares the tables that exist with the schema, and returns those that do not exist.
 func (c *conn) checkTables(ctx context.Context) (missing []string, err error) {
 	for _, table := range c.tables.all() {
-		have := make(map[string]string) // the definition of each column
-		if err := c.query(ctx, "columns", func(scan scanner) error {
-			var name, definition string
-			err := scan(&name, &definition)
-			have[strings.ToLower(name)] = strings.ToLower(definition)
-			return err
-		}, c.tables.schema, table); err != nil {
+		have, err := c.columns(ctx, table)
+		if err != nil {
 			return nil, err
 		}
 		if len(have) == 0 {
@@ -118,6 +113,18 @@ func (c *conn) checkTables(ctx context.Context) (missing []string, err error) {
 		}
 	}
 	return missing, nil
+}
+
+// columns returns the definition of each column of a table in the driver's schema, or none if there is no such table.
+func (c *conn) columns(ctx context.Context, table string) (map[string]string, error) {
+	have := make(map[string]string)
+	err := c.query(ctx, "columns", func(scan scanner) error {
+		var name, definition string
+		err := scan(&name, &definition)
+		have[strings.ToLower(name)] = strings.ToLower(definition)
+		return err
+	}, c.tables.schema, table)
+	return have, err
 }
 
 // Schema returns the statements that [Driver.CreateSchema] runs, for use in a migration. opts may be nil. A dot in Options.Table

@@ -25,18 +25,12 @@ import (
 // sellOnce is the recipe "Fence a request that runs once" of docs/fencing.md.
 func sellOnce(ctx context.Context, locks *pawl.Client, db *sql.DB, dialect fence.Dialect, item, requestID string,
 	insertOrder func(context.Context, *sql.Tx) (int64, error)) error {
-	marks, records := fence.Table{Dialect: dialect}, record.Table{Dialect: dialect}
+	marks, records := fence.Table{Dialect: dialect, Idle: 10 * time.Second}, record.Table{Dialect: dialect}
 	name := "stock:" + item
 	return locks.Mutex(name).Do(ctx, func(ctx context.Context) error {
 		lease := pawl.FromContext(ctx, name)
 		_, err := record.OnceInTx(ctx, nil, db, records, "order:"+requestID, 24*time.Hour, // nil: no second lock
 			func(ctx context.Context, tx *sql.Tx) (int64, error) {
-				if dialect == fence.PostgreSQL { // On MySQL and MariaDB, the limit is in the DSN.
-					_, err := tx.ExecContext(ctx, "SET LOCAL idle_in_transaction_session_timeout = '10s'")
-					if err != nil {
-						return 0, err
-					}
-				}
 				if err := marks.Claim(ctx, tx, name, lease); err != nil {
 					return 0, err
 				}

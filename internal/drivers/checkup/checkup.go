@@ -25,6 +25,9 @@ const Replication = "replication"
 // BinaryLog names the check for a MySQL whose replicas would skip the writes of locks. It applies to every layout too.
 const BinaryLog = "binary log"
 
+// Fence and Record name the checks of the tables of those packages, which every layout may have beside it.
+const Fence, Record = "fence", "record"
+
 // EnableAppendOnlyFile is the remedy for a Redis without an append-only file, alone or in a quorum. It has all steps,
 // because the setting alone makes the next start ignore the snapshot.
 const EnableAppendOnlyFile = "on each running server, including any replicas, run CONFIG SET appendonly yes; " +

@@ -79,8 +79,8 @@ func withoutParams(raw string, names []string) string {
 	return location
 }
 
-// ExamineLayout returns the reasons why the database server at raw refuses all writes, and the faults of its
-// replication. The driver of a table layout has no checks, so this runs those of sqllock, and keeps only these findings.
+// ExamineLayout returns the reasons why the database server at raw refuses all writes, the faults of its
+// replication, and the findings about the tables of fence and record. The driver of a table layout has no checks, so this runs those of sqllock, and keeps only these findings.
 func ExamineLayout(ctx context.Context, raw string, ttl time.Duration) []driver.Finding {
 	u, err := Parse(raw)
 	if err != nil || (u.Kind != "postgres" && u.Kind != "mysql") {
@@ -100,7 +100,7 @@ func ExamineLayout(ctx context.Context, raw string, ttl time.Duration) []driver.
 	}
 	return slices.DeleteFunc(found, func(f driver.Finding) bool {
 		refusesWrites := f.Level == driver.Failure && (f.Check == "role" || f.Check == checkup.Writes)
-		return !refusesWrites && f.Check != checkup.Replication && f.Check != checkup.BinaryLog
+		return !refusesWrites && !slices.Contains([]string{checkup.Replication, checkup.BinaryLog, checkup.Fence, checkup.Record}, f.Check)
 	})
 }
 
