@@ -3,6 +3,7 @@ package server_test
 import (
 	"context"
 	"database/sql"
+	"flag"
 	"fmt"
 	"strings"
 	"sync"
@@ -71,9 +72,13 @@ func TestFleetLeavesTheServerToItsApplication(t *testing.T) {
 	t.Run("MariaDB", func(t *testing.T) { testFleet(t, mariadb(t, "--max-connections=151"), 151) })
 }
 
-// testFleet runs ten clients with 1,000 schedules each through a tick of all jobs.
+// A tick of 1,000 jobs needs two processors to itself, so the default is smaller. The pools grow to their limit with either.
+var fleetJobs = flag.Int("jobs", 100, "how many schedules each client of TestFleetLeavesTheServerToItsApplication has")
+
+// testFleet runs ten clients through a tick of all their jobs.
 func testFleet(t *testing.T, admin product, maxConnections int) {
-	const clients, jobs = 10, fleetJobs
+	const clients = 10
+	jobs := *fleetJobs
 	s, sessions := admin.withUser(t, "app", 1000), admin.sessionsOf(t, "app")
 	testkit.CaptureDefaultLog(t, "") // On a small machine, thousands of requests time out and are retried.
 	ctx, stop := context.WithCancel(t.Context())
@@ -81,8 +86,8 @@ func testFleet(t *testing.T, admin product, maxConnections int) {
 	defer nodes.Wait()
 	defer stop()
 
-	var runs [jobs]atomic.Int32
-	var done atomic.Int32
+	runs := make([]atomic.Int32, jobs)
+	var done atomic.Int64
 	var leases []*pawl.Lease
 	tick := oneTick(time.Now().Add(10 * time.Second).Truncate(time.Second))
 	for client := range clients {
@@ -98,8 +103,9 @@ func testFleet(t *testing.T, admin product, maxConnections int) {
 		for job := range jobs {
 			nodes.Go(func() {
 				err := locks.ScheduleOn(fmt.Sprint("bill ", job), tick).Run(ctx, func(context.Context) error {
-					runs[job].Add(1)
-					done.Add(1)
+					if n := runs[job].Add(1); n == 1 {
+						done.Add(1)
+					}
 					return nil
 				})
 				if ctx.Err() == nil {
@@ -110,7 +116,7 @@ func testFleet(t *testing.T, admin product, maxConnections int) {
 	}
 
 	most := 0
-	for end := time.Now().Add(3 * time.Minute); done.Load() < jobs; time.Sleep(250 * time.Millisecond) {
+	for end := time.Now().Add(3 * time.Minute); done.Load() < int64(jobs); time.Sleep(250 * time.Millisecond) {
 		if time.Now().After(end) {
 			t.Fatalf("only %d of %d jobs have run", done.Load(), jobs)
 		}

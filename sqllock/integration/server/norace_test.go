@@ -5,5 +5,3 @@ package server_test
 import "time"
 
 const minTTL = time.Second
-
-const fleetJobs = 1000

@@ -5,5 +5,3 @@ package server_test
 import "time"
 
 const minTTL = 2 * time.Second // everything takes several times as long
-
-const fleetJobs = 100
