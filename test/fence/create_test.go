@@ -11,6 +11,8 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/jackc/pgx/v5/pgconn"
+
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/fence"
 	"github.com/pawl-lock/pawl/fence/sqltx"
@@ -118,7 +120,7 @@ func (s site) pool(user, parameters string) *sql.DB {
 
 // behindPgBouncer returns the site as it is reached through a new pooler.
 func (s site) behindPgBouncer() site {
-	s.server = sqltest.StartPgBouncer(s.t, s.server, "auth_user = pawl")
+	s.server = sqltest.StartPgBouncer(s.t, s.server, "auth_user = pawl", "admin_users = pawl")
 	s.server.DSN += "&default_query_exec_mode=exec"
 	return s
 }
@@ -178,14 +180,19 @@ func TestSecondTableNeedsAChosenSchema(t *testing.T) {
 
 		s.refusal(s.pool("app", ""), "the table shop."+s.table+" exists", "schema public")
 		s.exec("ALTER DATABASE postgres SET search_path = public") // That is no choice of one client.
-		refusal := s.refusal(s.behindPgBouncer().pool("cron", ""), `"schema.table"`)
+		pooled := s.behindPgBouncer()
+		refusal := s.refusal(pooled.pool("cron", ""), `"schema.table"`, "RECONNECT")
 		s.wantSchemas("shop,unrelated")
 
 		// The two ways to the existing table.
-		must(t, s.use(t.Context(), s.behindPgBouncer().pool("app", ""), s.dialect, "shop."+s.table))
+		must(t, s.use(t.Context(), pooled.pool("app", ""), s.dialect, "shop."+s.table))
 		alter := regexp.MustCompile(`ALTER ROLE cron .* SCHEMA_NAME`).FindString(refusal)
 		s.exec("GRANT app TO cron", strings.Replace(alter, "SCHEMA_NAME", "shop", 1))
-		must(t, s.start(s.behindPgBouncer().pool("cron", "")))
+		console, err := pgconn.Connect(t.Context(), strings.Replace(pooled.server.URL, "/postgres?", "/pgbouncer?", 1))
+		must(t, err)
+		defer console.Close(t.Context())
+		must(t, console.Exec(t.Context(), "RECONNECT").Close())
+		must(t, s.start(pooled.pool("cron", "")))
 		s.wantSchemas("shop,unrelated")
 	})
 }

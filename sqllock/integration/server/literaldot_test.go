@@ -115,6 +115,8 @@ func TestNoTableIsCreatedWithADotInItsName(t *testing.T) {
 		user.table = "locks.pawl_lock"
 		if admin.dialect == sqllock.MySQL {
 			admin.exec(t, "CREATE DATABASE locks") // It is hidden from the user.
+		} else {
+			user.Server = admin.behindPgBouncer(t).as("shop").Server
 		}
 
 		_, err := sqllock.Open(t.Context(), user.URL, &sqllock.Options{Table: user.table})

@@ -17,6 +17,7 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/sqllock"
+	"github.com/pawl-lock/pawl/sqllock/sqltest"
 )
 
 // as returns the product as another user reaches it, who has the tests' password.
@@ -25,6 +26,12 @@ func (s product) as(user string) product {
 	login := strings.NewReplacer("pawl:", user+":", "user=pawl", "user="+user)
 	server.URL, server.DSN = login.Replace(s.URL), login.Replace(s.DSN)
 	s.Server = &server
+	return s
+}
+
+// behindPgBouncer returns the product as all its users reach it through a pooler.
+func (s product) behindPgBouncer(t *testing.T) product {
+	s.Server = sqltest.StartPgBouncer(t, s.Server, "auth_user = pawl")
 	return s
 }
 
@@ -190,7 +197,8 @@ func TestPostgresRowsThatArePrivateAreNotShownAsFree(t *testing.T) {
 	t.Parallel()
 	s := postgres(t)
 	mustAcquire(t, s.open(t), "held", time.Minute)
-	app := s.withUser(t, "app", 100)
+	s.withUser(t, "app", 100)
+	app := s.behindPgBouncer(t).as("app")
 	each := func(statement string) {
 		for _, table := range []string{"pawl_lock", "pawl_lock_process", "pawl_lock_state"} {
 			s.exec(t, strings.NewReplacer("TABLE_NAME", table, "USER_NAME", "app").Replace(statement))
