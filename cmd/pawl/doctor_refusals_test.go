@@ -130,7 +130,7 @@ func TestDoctorPassesWhereRunDoes(t *testing.T) {
 			setup: redisWith(configure("stop-writes-on-bgsave-error", "no"), failSnapshot, deny("-config"))},
 		{name: "redis, failed manual snapshot, without CONFIG",
 			setup: redisWith(failSnapshot, configure("save", ""), deny("-config"))},
-		{name: "redis, Sentinels", strict: 1, advice: "down-after-milliseconds to 5000",
+		{name: "redis, Sentinels", advice: "down-after-milliseconds to 5000",
 			setup: func(t *testing.T) (string, func()) { return redistest.NewSentinel(t, onDisk...).URL, func() {} }},
 		{name: "redis cluster, defaults", setup: clusterWith(),
 			advice: "cluster-node-timeout is 15000: set it to 5000.*cluster-require-full-coverage is yes"},

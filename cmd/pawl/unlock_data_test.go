@@ -68,8 +68,7 @@ func TestUnlockWarnsOfDataOnRedis(t *testing.T) {
 		layout string
 		write  []string
 	}{
-		"a counter":           {"plain", []string{"SET", "x", "100"}},
-		"a cached value":      {"plain", []string{"SET", "x", "{}", "EX", "600"}},
+		"a cached value":      {"plain", []string{"SET", "x", "{}"}},
 		"a hash of counters":  {"redisson", []string{"HSET", "x", "sku:1001", "2"}},
 		"a hash with a clock": {"redisson", []string{"HSET", "x", "user:7", "1798225340305223"}},
 	} {
@@ -78,6 +77,7 @@ func TestUnlockWarnsOfDataOnRedis(t *testing.T) {
 			server := redistest.Start(t)
 			s := onURL(t, server.URL+"?layout="+c.layout)
 			server.Do(c.write...)
+			server.Do("EXPIRE", "x", "600")
 
 			s.wantDataWarning(true)
 			s.expect(0, "", "inspect", "x")
@@ -87,6 +87,22 @@ func TestUnlockWarnsOfDataOnRedis(t *testing.T) {
 				t.Errorf("the key is still a %s", reply)
 			}
 		})
+	}
+}
+
+func TestUnlockLeavesDataThatNeverExpiresOnRedis(t *testing.T) {
+	t.Parallel()
+	server := redistest.Start(t)
+	server.Do("HSET", "cart", "sku:1001", "2")
+	onURL(t, server.URL+"?layout=redisson").expect(1, "is free", "unlock", "cart")
+
+	server.Do("SET", "x", "100")
+	terminal := onURL(t, server.URL+"?layout=plain").on("pawl", "unlock", "x")
+	terminal.await("[y/N]")
+	terminal.keys("y\n")
+	terminal.await("delete it with DEL")
+	if server.Do("GET", "x") != "100" || server.Do("HGET", "cart", "sku:1001") != "2" {
+		t.Error("VIOLATION: data was deleted")
 	}
 }
 

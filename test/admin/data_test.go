@@ -29,7 +29,7 @@ import (
 // withCounter returns a driver for plain keys on a server of its own, which has the application's key "stock".
 func withCounter(t *testing.T) driver.Driver {
 	server := redistest.Start(t)
-	server.Do("SET", "stock", "100")
+	server.Do("SET", "stock", "100", "EX", "3600")
 	d, err := plain.Open(t.Context(), server.URL, nil)
 	if err != nil {
 		t.Fatal(err)
