@@ -3,7 +3,7 @@ module github.com/pawl-lock/pawl/admin
 go 1.26.0
 
 require (
-	github.com/pawl-lock/pawl v0.0.0-20270105111443-7d125cd05236
+	github.com/pawl-lock/pawl v0.0.0-20270105143649-efa41810a6c6
 	maragu.dev/gomponents v1.2.0
 )
 

@@ -4,7 +4,7 @@ go 1.26
 
 require (
 	github.com/go-zookeeper/zk v1.0.4
-	github.com/pawl-lock/pawl v0.0.0-20270105111443-7d125cd05236
+	github.com/pawl-lock/pawl v0.0.0-20270105143649-efa41810a6c6
 )
 
 require golang.org/x/text v0.23.0 // indirect
