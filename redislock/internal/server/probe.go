@@ -186,22 +186,20 @@ func (s *Server) probeOnce(key string, d depth, deadline time.Time, timeouts int
 	reads := s.ownKeyReads(sh, st, info, d)
 	var results []wire.Result
 	if d == withTopology {
-		if err := s.checkServer(f, &r, got, deadline); err != nil {
-			return err
-		}
+		err = s.checkServer(f, &r, got, deadline)
 	}
-	if d == withTopology && !s.Cluster {
-		shards := exchange{deadline: deadline, timeout: s.latency.timeout(r.Priority) << timeouts}
+	if err == nil && d == withTopology && !s.Cluster {
 		var alongside []wire.Command
 		if got == key { // A hook may miss pipelines.
 			alongside = reads.commands()
 		}
+		shards := exchange{deadline: deadline, timeout: s.latency.timeout(r.Priority) << timeouts}
 		f.mode, results, err = s.probeShards(info, alongside, shards.nextLimit())
-		if err != nil {
-			return err
-		}
 	} else {
 		f.mode = max(f.mode, s.topology.mode())
+	}
+	if err != nil {
+		return err
 	}
 
 	keys, err := s.readOwnKeys(reads, results, deadline)
@@ -213,23 +211,30 @@ func (s *Server) probeOnce(key string, d depth, deadline time.Time, timeouts int
 	}
 	st.eviction = s.findEviction(sh.current().eviction, info, f.mode, keys)
 	sh.replication.observe(info)
-	behindProxy := f.mode == sharded && !s.hasSlots(info) // It may send WAIT to any server.
-	if s.opts.Replicas == 0 && st.replicas > 0 && !behindProxy {
+	proxied := f.mode == sharded && !s.hasSlots(info) // The proxy may send WAIT to any server.
+	if s.opts.Replicas == 0 && st.replicas > 0 && !proxied {
 		s.tryWait(sh, key, got, deadline)
 	}
 
+	s.store(sh, st, f, d)
+	return nil
+}
+
+// store ends a probe, and starts what its results call for. The status comes first, since requests begin with the findings.
+func (s *Server) store(sh *shard, st *status, f *findings, d depth) {
 	before := sh.status.Swap(st)
-	sh.lastProbe.Store(int64(st.at)) // It may have begun at another shard.
+	sh.lastProbe.Store(int64(st.at)) // The probe may have begun at another shard.
 	if d == withTopology {
 		s.topology.found.Store(f)
 	}
-	if st.eviction.backups {
-		s.startSweeping()
+
+	if !st.eviction.backups {
+		return
 	}
-	if before != nil && !before.eviction.backups && st.eviction.backups && s.OnBackups != nil {
+	s.startSweeping()
+	if before != nil && !before.eviction.backups && s.OnBackups != nil {
 		s.Life.Go(s.OnBackups)
 	}
-	return nil
 }
 
 // newStatus returns a status with what INFO says, and with what an earlier one knows of the same run.
