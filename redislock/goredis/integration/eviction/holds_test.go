@@ -121,9 +121,9 @@ func TestMergedRequestsKeepBackups(t *testing.T) {
 		return err
 	})
 	locktest.EvictAll(t, d.primaries...)
-	together("VIOLATION: a second TryLock", func(_ int, name string) error {
+	together("a second TryLock", func(_ int, name string) error {
 		if _, err := theirs.Mutex(name).TryLock(t.Context()); !errors.Is(err, pawl.ErrHeld) {
-			return fmt.Errorf("%s: %v", name, err)
+			return fmt.Errorf("%s%s: %v", testkit.ViolationIf(err == nil), name, err)
 		}
 		return nil
 	})

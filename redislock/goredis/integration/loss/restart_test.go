@@ -61,7 +61,7 @@ func TestGrantsWaitAfterARestartThatLostAHold(t *testing.T) {
 		b := locksOver(t, open(t, s), time.Second) // Its own TTL is shorter.
 		lease := cutOffHolder(t, s, open, ttl)
 		if err := cycle(t, b, "report"); !errors.Is(err, pawl.ErrHeld) {
-			t.Fatalf("before the restart: %v", err)
+			t.Fatalf("%sbefore the restart: %v", testkit.ViolationIf(err == nil), err)
 		}
 
 		s.Restart()
