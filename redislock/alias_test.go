@@ -45,6 +45,8 @@ var (
 
 	_ = []func(rueidis.Client, *redislock.Options) *redislock.Driver{redislock.New, redislock.NewRedisson}
 	_ = []func(context.Context, string, *redislock.Options) (*redislock.Driver, error){redislock.Open}
+	_ = []func(rueidis.Client, *plain.Options) *plain.Driver{plain.New}
+	_ = []func(context.Context, string, *plain.Options) (*plain.Driver, error){plain.Open}
 )
 
 // pawl.All orders the locks of different backends by these names. If processes disagreed on them, they could deadlock.
