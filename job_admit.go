@@ -18,13 +18,14 @@ import (
 //
 // A schedule keeps these entries in the backend:
 //
-//	NAME               a Mutex, held during a run
-//	NAME@tick          a Once for each tick. Its result is the tick that the plan had next, which reveals an edited plan
-//	NAME@rerun-N@tick  a Once for each rerun or retry, which begins with attempt N
-//	NAME@zone          a Once with the nodes' time zone, only if the plan depends on it
-//	@job:NAME          a stored result with the history of runs and the counts of attempts
-//	@job-pause:NAME    a stored result with the pause
-//	@job-rerun:NAME    a stored result with the latest request for a rerun
+//	NAME                    a Mutex, held during a run
+//	NAME@tick               a Once for each tick. Its result is the plan's next tick, which reveals an edited plan
+//	NAME@rerun-N@tick       a Once for each rerun or retry, which begins with attempt N
+//	NAME@zone               a Once with the nodes' time zone, only if the plan depends on it
+//	@job:NAME               a stored result with the history of runs and the counts of attempts
+//	@job-pause:NAME         a stored result with the pause
+//	@job-rerun:NAME         a stored result with the latest request for a rerun
+//	@job-request:NAME@tick  a stored result with the latest request for that tick
 //
 // On a backend without Once a tick is a Mutex that stays held after its release.
 
@@ -49,6 +50,7 @@ func (s *Schedule) admit(ctx context.Context, rec *recorder, c due.Claim) (*Turn
 		rec.refused(ctx, c, d)
 		return nil, s.refusal(c, d, held)
 	}
+	t.requested = d.Requested
 	return t, nil
 }
 
@@ -64,7 +66,7 @@ func (t *Turn) decide(ctx context.Context, c *due.Claim) (d due.Decision, held, 
 
 	rules := t.schedule.rules
 	c.RoundTrip = t.schedule.client.latency.roundTrip()
-	if c.Rerun == 0 { // The caller has just decided about a rerun.
+	if !c.IsPast() { // Otherwise the caller has just decided.
 		if err := t.readForTick(ctx, c); err != nil {
 			return d, nil, err
 		}
@@ -74,10 +76,13 @@ func (t *Turn) decide(ctx context.Context, c *due.Claim) (d due.Decision, held, 
 	}
 
 	read := time.Now()
-	ifBusy := rules.Blocked(*c)
+	var ifBusy due.Decision
 	mutex := t.schedule.jobMutex()
 	t.mutexLease, err = mutex.withEvents(t.tickLease.Context(ctx), func(ctx context.Context) (l *Lease, err error) {
-		l, c.Waited, err = t.schedule.obtain(ctx, mutex, *c, ifBusy)
+		l, c.Waited, err = t.schedule.obtain(ctx, mutex, *c, func() due.Decision {
+			ifBusy = t.blocked(ctx, c)
+			return ifBusy
+		})
 		if err == nil {
 			l.unordered = true
 		}
@@ -90,10 +95,11 @@ func (t *Turn) decide(ctx context.Context, c *due.Claim) (d due.Decision, held, 
 	case c.Waited && (ifBusy.Action == due.Skip || !rules.Queues(*c)):
 		return ifBusy, err, nil
 	case err != nil:
-	case c.Rerun > 0:
-		c.Entries, err = t.schedule.readEntries(ctx)
+	case c.IsPast():
+		c.Entries, err = t.schedule.readEntries(ctx, c.Tick)
 	case rules.Queues(*c) && time.Since(read) > maxPauseAge:
 		c.Pause, err = t.readPause(ctx)
+		err = cmp.Or(err, t.readForPause(ctx, c))
 	}
 	if err != nil {
 		return d, nil, err
@@ -101,6 +107,16 @@ func (t *Turn) decide(ctx context.Context, c *due.Claim) (d due.Decision, held, 
 
 	c.RoundTrip = t.schedule.client.latency.roundTrip()
 	return rules.Admit(time.Now(), *c), nil, nil
+}
+
+// blocked decides what follows if the job's mutex is held. Before a node skips its tick, it reads who the holder is.
+func (t *Turn) blocked(ctx context.Context, c *due.Claim) due.Decision {
+	rules := t.schedule.rules
+	if d := rules.Blocked(*c); !d.Record || c.History != nil || !rules.SkipMissed {
+		return d
+	}
+	c.History, _ = t.schedule.readHistory(ctx, due.HistoryIfAtHand)
+	return rules.Blocked(*c)
 }
 
 // rollBack ends a turn that d has not admitted.
@@ -156,7 +172,7 @@ func (s *Schedule) claim(ctx context.Context, c *due.Claim) (*Turn, error) {
 
 	t := s.entry(plan.Format(c.Tick))
 	tick, err := t.withEvents(ctx, func(ctx context.Context) (*Lease, error) {
-		l, waited, err := s.obtain(ctx, t, *c, due.Decision{Action: due.Wait})
+		l, waited, err := s.obtain(ctx, t, *c, func() due.Decision { return due.Decision{Action: due.Wait} })
 		c.Inherited = c.Inherited || waited
 		switch {
 		case heldAsMutex(err):
@@ -220,7 +236,18 @@ func (t *Turn) readForTick(ctx context.Context, c *due.Claim) error {
 	}
 	c.Pause, pauseErr = t.readPause(ctx)
 	reading.Wait()
-	return cmp.Or(pauseErr, historyErr)
+	if err := cmp.Or(pauseErr, historyErr); err != nil {
+		return err
+	}
+	return t.readForPause(ctx, c)
+}
+
+// readForPause adds the history to c if a pause would skip its tick. A run of that tick may have begun.
+func (t *Turn) readForPause(ctx context.Context, c *due.Claim) (err error) {
+	if c.History == nil && c.Pause.Covers(c.Tick) {
+		c.History, err = t.schedule.readHistory(ctx, due.History)
+	}
+	return err
 }
 
 // readPause reads the pause of the job whose tick t holds. It fails as an acquisition does.
@@ -256,16 +283,20 @@ func (t *Turn) blameLoss(ctx context.Context, err error) error {
 var errSuperseded = fmt.Errorf("the next tick is due (%w)", ErrHeld)
 
 // obtain acquires t, a lock of the run of c, and reports whether it had another holder. A caller that queues then
-// applies ifBusy. It also waits for a backend that fails, until its tick is superseded.
-func (s *Schedule) obtain(ctx context.Context, t *target, c due.Claim, ifBusy due.Decision) (*Lease, bool, error) {
+// applies the decision of ifBusy. It also waits for a backend that fails, until its tick is superseded.
+func (s *Schedule) obtain(ctx context.Context, t *target, c due.Claim, ifBusy func() due.Decision) (*Lease, bool, error) {
 	l, err := t.obtain(ctx, modeTry)
 	busy := errors.Is(err, ErrHeld) && ctx.Err() == nil // The cause of ctx may match ErrHeld too.
+	var d due.Decision
+	if busy {
+		d = ifBusy()
+	}
 	switch {
-	case !s.rules.Queues(c), busy && ifBusy.Action == due.Skip:
-	case busy && ifBusy.Until.IsZero():
+	case !s.rules.Queues(c), d.Action == due.Skip:
+	case busy && d.Until.IsZero():
 		l, err = t.obtain(ctx, modeWait)
 	case busy:
-		l, err = t.waitUntilSuperseded(ctx, err, ifBusy.Until)
+		l, err = t.waitUntilSuperseded(ctx, err, d.Until)
 	case errors.Is(err, ErrUnavailable): // Lock allows for a slower backend than TryLock.
 		l, err = t.waitForBackend(ctx, err, s.rules.Deadline(c.Tick))
 	}

@@ -1,10 +1,12 @@
 package pawl
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
@@ -14,7 +16,7 @@ import (
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 )
 
-// This file reads and writes the entries of a job: its history, its pause and the request for a rerun.
+// This file reads and writes the entries of a job: its history, its pause and the requests for reruns.
 
 var errNoHistory = fmt.Errorf("this backend keeps no history of jobs: %w", errors.ErrUnsupported)
 
@@ -34,6 +36,11 @@ func (c *Client) openJob(name string) (jobStore, error) {
 		return jobStore{}, invalid("a job name of %d bytes: 1 to %d", len(name), limit)
 	}
 	return c.jobStore(name), nil
+}
+
+// ofTick returns the store for the entries of one tick.
+func (s jobStore) ofTick(tick time.Time) jobStore {
+	return jobStore{s.driver, s.name + "@" + plan.Format(tick)}
 }
 
 // result returns the stored result with the given full name, or ErrNotHeld.
@@ -103,7 +110,14 @@ func (s jobStore) currentHistory(ctx context.Context) (history.History, error) {
 	if err != nil {
 		return history.History{}, err
 	}
-	return s.checkRunning(ctx, h)
+	return s.current(ctx, h)
+}
+
+// current returns the stored history h as it is now.
+func (s jobStore) current(ctx context.Context, h history.History) (history.History, error) {
+	h, err := s.checkRunning(ctx, h)
+	h.Remember(nil, time.Now())
+	return h, err
 }
 
 // checkRunning ends the run in progress unless its hold on the job's mutex exists. A node that dies cannot say so.
@@ -128,43 +142,78 @@ func (s jobStore) checkRunning(ctx context.Context, h history.History) (history.
 	return h, err
 }
 
-// entries reads all entries.
-func (s jobStore) entries(ctx context.Context) (*history.Entries, error) {
+// entries reads the history, the pause, and the requests for the given ticks. Without any, it reads all requests.
+func (s jobStore) entries(ctx context.Context, ticks ...time.Time) (*history.Entries, error) {
 	h, err := s.currentHistory(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return s.withOperatorEntries(ctx, h)
+	e := &history.Entries{History: h}
+	e.Request, err = s.request(ctx, plan.RequestPrefix)
+	if err != nil {
+		return nil, err
+	}
+	e.Requests, err = s.requests(ctx, e, ticks...)
+	if err != nil {
+		return nil, err
+	}
+	e.Pause, err = s.pause(ctx)
+	return e, err
 }
 
-// withOperatorEntries reads the pause and the request, and returns them together with h.
-func (s jobStore) withOperatorEntries(ctx context.Context, h history.History) (*history.Entries, error) {
-	request, err := s.read(ctx, plan.RequestPrefix)
-	if err != nil {
-		return nil, err
-	}
-	pause, err := s.read(ctx, plan.PausePrefix)
-	if err != nil {
-		return nil, err
-	}
-	return &history.Entries{History: h, Pause: history.DecodePause(pause), Request: history.DecodeRequest(request)}, nil
+func (s jobStore) pause(ctx context.Context) (history.Pause, error) {
+	value, err := s.read(ctx, plan.PausePrefix)
+	return history.DecodePause(value), err
 }
 
-// entryValues are the stored values of one job's entries, by prefix.
-type entryValues map[string][]byte
+func (s jobStore) request(ctx context.Context, prefix string) (history.Request, error) {
+	value, err := s.read(ctx, prefix)
+	return history.DecodeRequest(value), err
+}
 
-// decode is entries for values that a listing has returned.
-func (s jobStore) decode(ctx context.Context, values entryValues) (*history.Entries, error) {
-	h, err := history.Decode(values[plan.HistoryPrefix])
+// requests reads the Requests of e for the given ticks, or else for all that are open. Each tick has an entry of its own,
+// so that two operators cannot overwrite each other's requests.
+func (s jobStore) requests(ctx context.Context, e *history.Entries, ticks ...time.Time) ([]history.Request, error) {
+	if e.Request.Version == 0 { // None was made.
+		return nil, nil
+	}
+	open := e.History.Open(time.Now())
+	if run := e.History.Running; run != nil { // A takeover may end with the attempt that a request names.
+		open = append(open, *run)
+	}
+	requests, errs := make([]history.Request, len(open)), make([]error, len(open))
+	var reading sync.WaitGroup
+	for i, last := range open {
+		if len(ticks) == 0 || slices.ContainsFunc(ticks, last.Tick.Equal) {
+			reading.Go(func() { requests[i], errs[i] = s.ofTick(last.Tick).request(ctx, plan.TickRequestPrefix) })
+		}
+	}
+	reading.Wait()
+	return requests, cmp.Or(errs...)
+}
+
+// listedJob has the stored values of one job's entries.
+type listedJob struct {
+	values   map[string][]byte // by prefix
+	requests []history.Request
+}
+
+// decode is entries for a job that a listing has returned.
+func (s jobStore) decode(ctx context.Context, job *listedJob) (*history.Entries, error) {
+	h, err := history.Decode(job.values[plan.HistoryPrefix])
 	if err != nil {
 		return nil, err
 	}
-	h, err = s.checkRunning(ctx, h)
+	h, err = s.current(ctx, h)
 	if err != nil {
 		return nil, err
 	}
-	return &history.Entries{History: h, Pause: history.DecodePause(values[plan.PausePrefix]),
-		Request: history.DecodeRequest(values[plan.RequestPrefix])}, nil
+	e := &history.Entries{History: h, Pause: history.DecodePause(job.values[plan.PausePrefix]),
+		Request: history.DecodeRequest(job.values[plan.RequestPrefix])}
+	if e.Request.Version > 0 {
+		e.Requests = job.requests
+	}
+	return e, nil
 }
 
 // readTimeout bounds a read without which a run cannot start. Run allows for a slower backend, as Lock does.
@@ -175,11 +224,11 @@ func (s *Schedule) readTimeout() time.Duration {
 	return tryTimeout
 }
 
-// readEntries reads the history, the pause and the request. It fails as an acquisition does.
-func (s *Schedule) readEntries(ctx context.Context) (*history.Entries, error) {
+// readEntries is jobStore.entries, but fails as an acquisition does.
+func (s *Schedule) readEntries(ctx context.Context, ticks ...time.Time) (*history.Entries, error) {
 	read, cancel := context.WithTimeout(ctx, 3*s.readTimeout())
 	defer cancel()
-	entries, err := s.store().entries(read)
+	entries, err := s.store().entries(read, ticks...)
 	if err != nil {
 		return nil, s.store().readError(ctx, err)
 	}

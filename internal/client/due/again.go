@@ -1,13 +1,10 @@
 package due
 
 import (
-	"errors"
-	"fmt"
 	"slices"
 	"time"
 
 	"github.com/pawl-lock/pawl/internal/client/history"
-	"github.com/pawl-lock/pawl/internal/client/plan"
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
@@ -18,21 +15,23 @@ const maxRetryDelay = time.Hour
 
 // Again decides about a tick that was run or skipped. A Wait is for the delay of a retry.
 func (r Rules) Again(now, tick time.Time, e *history.Entries) Decision {
-	last := e.History.LastAttempt(tick)
+	h := &e.History
+	last := h.LastKnown(tick)
 	state := stateOf(last)
-	if last == nil || state == Running || state == Succeeded || e.Pause.Active {
+	if last == nil || state == Running || e.Pause.Active {
 		return skipAgain(tick, state, &e.Pause)
 	}
+
 	lapse := r.lapse(tick)
-	retryAt := last.Started.Add(last.Duration).Add(r.retryDelay(last))
-	mayOverlap := slices.ContainsFunc(e.History.Ended(), func(o history.Run) bool { return o.Abandoned && o.Tick.Equal(tick) })
+	isLatest := now.Before(lapse)
+	retryAt := r.retryAt(last)
+	mayOverlap := func(o history.Run) bool { return o.Abandoned && o.Tick.Equal(tick) }
 	switch {
-	case !now.Before(lapse):
-	case e.Request.Names(last):
-		return Decision{Action: Run, Tick: tick, Rerun: last.Attempt + 1}
-	case last.Rerun > 0 && !last.Final: // a takeover
-		return Decision{Action: Run, Tick: tick, Rerun: last.Rerun}
-	case !r.HasRetry(last), mayOverlap:
+	case h.IsOpen(tick, now) && e.Requested(last), isLatest && state != Succeeded && e.Request.Names(last):
+		return Decision{Action: Run, Tick: tick, Rerun: last.Attempt + 1, Requested: true}
+	case last.Rerun > 0 && h.IsUnfinished(last, now) && (isLatest || last.Requested):
+		return Decision{Action: Run, Tick: tick, Rerun: last.Rerun, Requested: last.Requested}
+	case !isLatest, !r.HasRetry(last), slices.ContainsFunc(h.Ended(), mayOverlap), h.IsSuperseded(tick, now):
 	case r.RetryDelay == 0 || !now.Before(retryAt):
 		return Decision{Action: Run, Tick: tick, Rerun: last.Attempt + 1}
 	case retryAt.Before(lapse):
@@ -73,37 +72,16 @@ func stateOf(last *history.Run) Reason {
 // HasRetry reports whether the options allow a retry of last.
 func (r Rules) HasRetry(last *history.Run) bool { return last.Retryable && last.Attempt <= r.Retries }
 
-func (r Rules) retryDelay(last *history.Run) time.Duration {
-	return task.Backoff(r.RetryDelay, max(r.RetryDelay, maxRetryDelay), last.Attempt-1)
+func (r Rules) retryAt(last *history.Run) time.Time {
+	delay := task.Backoff(r.RetryDelay, max(r.RetryDelay, maxRetryDelay), last.Attempt-1)
+	return last.Started.Add(last.Duration).Add(delay)
 }
 
-// Rerunnable returns the attempt that an operator can request a rerun of, or an error that says why there is none. An
-// operator does not have the plan, so it relies on the history for the latest tick.
-func Rerunnable(now time.Time, h *history.History) (*history.Run, error) {
-	period := h.Period
-	if period.IsZero() {
-		period.Next = h.Next
-		if h.Running != nil {
-			period.Tick = h.Running.Tick
-		} else if h.Last != nil {
-			period.Tick = h.Last.Tick
-		}
+// PlannedRetry returns when a node of Run retries last, or the zero time if none does.
+func (r Rules) PlannedRetry(last *history.Run) time.Time {
+	at := r.retryAt(last)
+	if r.Caller != history.ByRun || !r.HasRetry(last) || !at.Before(r.lapse(last.Tick)) {
+		return time.Time{}
 	}
-
-	last := h.LastAttempt(period.Tick)
-	switch {
-	case h.Caller == history.ByTry:
-		return nil, errors.New("another scheduler starts it, through a wrapper that cannot repeat a tick")
-	case period.Next.IsZero():
-		return nil, errors.New("its plan has ended")
-	case !now.Before(period.Next):
-		return nil, fmt.Errorf("the tick %s is due, and no node has started it", plan.Format(period.Next))
-	case last == nil:
-		return nil, errors.New("its latest tick has neither failed nor been skipped")
-	case last.Outcome == history.Running:
-		return nil, fmt.Errorf("attempt %d of the tick %s is running", last.Attempt, plan.Format(last.Tick))
-	case last.Outcome == history.Succeeded:
-		return nil, fmt.Errorf("its latest tick, %s, has succeeded", plan.Format(last.Tick))
-	}
-	return last, nil
+	return at.UTC()
 }

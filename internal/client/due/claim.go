@@ -22,6 +22,7 @@ import (
 type Claim struct {
 	Tick    time.Time
 	Rerun   int       // see Decision
+	Resumed bool      // an idle node takes over the tick's own run
 	Called  time.Time // when RunTick was called, or the command began to wait for its backend
 	Retried bool      // this is not the caller's first try
 
@@ -32,8 +33,11 @@ type Claim struct {
 	// These are read after the claim.
 	History *history.History // nil: not read. It is empty if the job has none
 	Pause   history.Pause
-	Entries *history.Entries // instead of those two, for a rerun that has the job's mutex
+	Entries *history.Entries // instead of those two if the tick IsPast, once the node has the job's mutex
 }
+
+// IsPast reports whether the tick has had its turn, so that the history decides about the run and not the plan.
+func (c Claim) IsPast() bool { return c.Rerun > 0 || c.Resumed }
 
 // Latency alone must not make nodes skip their ticks, or a job with a very short period would never run.
 const (
@@ -50,9 +54,10 @@ const (
 const shortestKeep = maxSkewTicks * time.Millisecond
 
 // Queues reports whether the node waits in the backend's queue if the tick or the job's mutex is held.
-func (r Rules) Queues(c Claim) bool { return r.Caller == history.ByRun && c.Rerun == 0 }
+func (r Rules) Queues(c Claim) bool { return r.Caller == history.ByRun && !c.IsPast() }
 
-// NeedsToAdmit returns what a node must read, besides the pause, before it calls Admit for a tick's own run.
+// NeedsToAdmit returns what a node must read, besides the pause, before it calls Admit for a tick's own run. If the pause
+// covers the tick, it needs the history in any case.
 func (r Rules) NeedsToAdmit(now time.Time, c Claim) Evidence {
 	switch age := now.Sub(c.Tick); {
 	case age > plan.MaxClockSkew: // Under an earlier plan its record may have lasted only this long.
@@ -73,13 +78,13 @@ func (r Rules) NeedsToAdmit(now time.Time, c Claim) Evidence {
 func (r Rules) Admit(now time.Time, c Claim) Decision {
 	byRun := r.Caller == history.ByRun
 	switch {
-	case c.Rerun > 0 && r.Again(now, c.Tick, c.Entries).Rerun != c.Rerun: // The job has changed meanwhile.
-		return skip(c.Tick, NotDue)
-	case c.Rerun > 0:
-		return Decision{Action: Run, Tick: c.Tick, Rerun: c.Rerun}
+	case c.IsPast():
+		return r.admitIdle(now, c)
 	case r.recordMayHaveExpired(now, c):
 		return skip(c.Tick, TooOld)
-	case c.Pause.Covers(c.Tick):
+	case c.Pause.Active && c.isTakeover(): // It is taken over after the pause.
+		return skip(c.Tick, Paused)
+	case c.Pause.Covers(c.Tick) && !c.hasBegun():
 		return skipForGood(c.Tick, Paused)
 	case !r.superseded(now, c):
 		return run(c.Tick)
@@ -146,6 +151,14 @@ func (c Claim) isTakeover() bool {
 	if c.History == nil || c.History.Version == 0 {
 		return c.Inherited
 	}
+	return c.hasBegun()
+}
+
+// hasBegun reports whether the history shows a run of the tick.
+func (c Claim) hasBegun() bool {
+	if c.History == nil {
+		return false
+	}
 	last := c.History.LastAttempt(c.Tick)
 	return last != nil && last.Outcome != history.Skipped || c.History.Starts(history.Run{Tick: c.Tick}) > 0
 }
@@ -159,6 +172,8 @@ func (r Rules) Blocked(c Claim) Decision {
 	case c.isTakeover(): // The node that died may still hold the mutex.
 		return wait(c.Tick, time.Time{})
 	case c.Inherited, !r.SkipMissed && !frequent: // A node may also die before it has stored its start.
+		return wait(c.Tick, deadline)
+	case !frequent && c.History != nil && c.History.Running != nil && c.History.Running.Requested: // It displaces no tick.
 		return wait(c.Tick, deadline)
 	case !r.Queues(c) && c.History == nil: // It may be a takeover or a rerun, which a later call can still start.
 		return skip(c.Tick, Overlap)

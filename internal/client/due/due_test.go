@@ -55,6 +55,7 @@ func ran(hour int, r history.Run) history.History {
 	if r.Outcome != history.Running {
 		h.Add(history.End{Run: r})
 	}
+	h.Remember(p, r.Started)
 	return h
 }
 

@@ -3,6 +3,7 @@ package history
 import (
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -21,7 +22,16 @@ var ErrDamaged = fmt.Errorf("its history is damaged: delete it with DeleteJob or
 type Entries struct {
 	History History
 	Pause   Pause
-	Request Request
+	Request Request // the last one that was made
+
+	// Requests has the last request for each open tick, as far as they were read. Unlike Request, they do not lapse at
+	// the next tick.
+	Requests []Request
+}
+
+// Requested reports whether Requests names run.
+func (e *Entries) Requested(run *Run) bool {
+	return slices.ContainsFunc(e.Requests, func(r Request) bool { return r.Names(run) })
 }
 
 // Retention returns how long a history is kept from now: until a week after the run of its next tick must have started.
@@ -100,4 +110,50 @@ func Truncate(s string, limit int) string {
 		s = s[:limit-len("...")] + "..."
 	}
 	return strings.ToValidUTF8(s, "")
+}
+
+// series is the stored form of states that differ only in their ticks, which are evenly spaced.
+type series struct {
+	State
+	More int           `json:"more,omitempty"` // the number of ticks after the first
+	Step time.Duration `json:"step,omitempty"`
+}
+
+// maxSeries bounds the size of a history.
+const maxSeries = RememberedTicks + 1
+
+// MarshalJSON encodes the latest states that fit into maxSeries.
+func (all States) MarshalJSON() ([]byte, error) {
+	stored := []series{}
+	for i, s := range all {
+		if i > 0 {
+			last := &stored[len(stored)-1]
+			step := s.Tick.Sub(all[i-1].Tick)
+			same := s
+			same.Tick = last.Tick
+			if same == last.State && (last.More == 0 || last.Step == step) {
+				last.More++
+				last.Step = step
+				continue
+			}
+		}
+		stored = append(stored, series{State: s})
+	}
+	return json.Marshal(stored[max(len(stored)-maxSeries, 0):])
+}
+
+// UnmarshalJSON decodes the result of MarshalJSON.
+func (all *States) UnmarshalJSON(text []byte) error {
+	var stored []series
+	if err := json.Unmarshal(text, &stored); err != nil {
+		return err
+	}
+	*all = States{}
+	for _, s := range stored {
+		for range 1 + min(s.More, maxStates) {
+			*all = all.with(s.State)
+			s.Tick = s.Tick.Add(s.Step)
+		}
+	}
+	return nil
 }

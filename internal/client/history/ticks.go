@@ -33,6 +33,10 @@ const (
 	Paused  SkipReason = "paused"
 	Overlap SkipReason = "overlap"
 	Missed  SkipReason = "missed"
+
+	// Only a State has these.
+	Edited     SkipReason = "edited"
+	Undeployed SkipReason = "undeployed"
 )
 
 // String returns the reason as a clause.
@@ -44,6 +48,10 @@ func (r SkipReason) String() string {
 		return "an earlier run held the job's lock"
 	case Missed:
 		return "no node reported a run"
+	case Edited:
+		return "an edit of the plan dropped it"
+	case Undeployed:
+		return "it is older than the job's history"
 	}
 	return string(r)
 }
@@ -63,14 +71,82 @@ func (h *History) Follows(p plan.Plan) bool {
 func (h *History) Follow(p plan.Plan, now time.Time) {
 	wrongClock := h.Period.Tick.Sub(now) > plan.MaxClockSkew
 	switch {
-	case !h.Follows(p), wrongClock: // The ticks of p until now were never due.
+	case wrongClock, !h.Follows(p) && h.Caller == ByTry: // Schedule.Try accepts any time as a tick.
 		h.Pending = time.Time{}
+	case !h.Follows(p):
+		h.replacePlan(p, now)
 	case h.Period.IsZero():
 		h.Pending = h.Next
 	case now.Before(h.Period.Next):
 		return
 	}
 	h.Period = Period{plan.Last(p, now).UTC(), p.Next(now).UTC()}
+}
+
+// replacePlan accounts for the pending ticks of the last writer's plan, which p replaces. Those that have passed were
+// skipped. The next one is dropped if p has no tick until then. The ticks of p until now were never due, unless both
+// plans have the latest.
+func (h *History) replacePlan(p plan.Plan, now time.Time) {
+	earlier := h.pendingTicks()
+	latest := plan.Last(p, now).UTC()
+	if plan.Has(earlier, latest) && plan.Last(earlier, now).Equal(latest) {
+		h.skipBefore(earlier, latest)
+		h.Pending = latest
+	} else {
+		h.skipBefore(earlier, now.Add(1))
+		h.Pending = time.Time{}
+	}
+
+	h.States = slices.DeleteFunc(h.States, func(s State) bool { // An earlier edit may have dropped a tick of p.
+		return s.Outcome == string(Edited) && s.Tick.After(now) && plan.Has(p, s.Tick)
+	})
+	dropped, next := earlier.Next(now), p.Next(now)
+	if !dropped.IsZero() && (next.IsZero() || dropped.Before(next)) {
+		h.States = h.States.with(State{Tick: dropped, Outcome: string(Edited)})
+	}
+}
+
+// tickList is a plan with the listed ticks, in their order.
+type tickList []time.Time
+
+func (l tickList) Next(t time.Time) time.Time {
+	if i := slices.IndexFunc(l, t.Before); i >= 0 {
+		return l[i]
+	}
+	return time.Time{}
+}
+
+// pendingTicks returns the ticks of the last writer's plan from Pending on, as far as h has them.
+func (h *History) pendingTicks() tickList {
+	if h.Pending.IsZero() {
+		return nil
+	}
+	ticks := tickList{h.Pending}
+	for i := 0; i < RememberedTicks && len(h.Gaps) > 0; i++ {
+		gap := h.Gaps[min(i, len(h.Gaps)-1)]
+		if gap <= 0 {
+			break
+		}
+		ticks = append(ticks, ticks[i].Add(gap))
+	}
+	return ticks
+}
+
+// gapsAfter returns History.Gaps for the ticks of p from tick on.
+func gapsAfter(p plan.Plan, tick time.Time) []time.Duration {
+	var gaps []time.Duration
+	for len(gaps) < RememberedTicks {
+		next := p.Next(tick)
+		if tick.IsZero() || !next.After(tick) {
+			return append(gaps, 0)
+		}
+		gaps = append(gaps, next.Sub(tick))
+		tick = next
+	}
+	for len(gaps) > 1 && gaps[len(gaps)-1] == gaps[len(gaps)-2] {
+		gaps = gaps[:len(gaps)-1]
+	}
+	return gaps
 }
 
 // Describe stores how the writer runs the job, for those who read the history without having its plan.
@@ -84,6 +160,7 @@ func (h *History) Describe(p plan.Plan, caller Caller, jitter time.Duration, now
 	expression, zone := plan.Describe(p, now)
 	h.Expression = Truncate(expression, MaxText)
 	h.Zone = Truncate(zone, MaxWho)
+	h.Gaps = gapsAfter(p, h.Pending)
 }
 
 // SetNext sets the tick that the nodes wait for.
@@ -101,10 +178,12 @@ func (h *History) Awaits(tick time.Time) bool { return !h.Pending.IsZero() && !t
 // rerun still counts as skipped.
 func (h *History) MarkStarted(p plan.Plan, run Run) {
 	tick := run.Tick
-	if !tick.Before(h.Pending) {
+	if h.Awaits(tick) {
 		h.skipBefore(p, tick)
+	}
+	// Without a pending tick the plan is new. A run of an earlier plan's tick must not make its past ticks pending.
+	if h.Awaits(tick) || h.Pending.IsZero() && !tick.Before(h.Period.Tick) {
 		h.Pending = p.Next(tick).UTC()
-		return
 	}
 	i := h.skipOf(tick)
 	if i < 0 || run.Rerun > 0 || h.LastAttempt(tick).Outcome != Skipped {
@@ -131,7 +210,7 @@ func (h *History) MarkNotStarted(p plan.Plan, tick time.Time) {
 
 // MarkSkipped notes that tick and the pending ticks before it were skipped, unless it is accounted for.
 func (h *History) MarkSkipped(p plan.Plan, tick time.Time, reason SkipReason) {
-	if tick.Before(h.Pending) {
+	if tick.Before(h.Pending) || h.LastAttempt(tick) != nil {
 		return
 	}
 	h.skipBefore(p, tick)
@@ -173,6 +252,9 @@ func (h *History) addSkip(p plan.Plan, end time.Time, reason SkipReason) {
 	}
 	skip := Skip{h.Pending, last, plan.Count(p, h.Pending, last), reason}
 	h.Pending = p.Next(last).UTC()
+	for _, tick := range lastTicks(p, skip) {
+		h.States = h.States.with(State{Tick: tick, Outcome: string(reason)})
+	}
 	if len(h.Skips) > 0 && h.Skips[0].Reason == reason && p.Next(h.Skips[0].Last).Equal(skip.First) {
 		h.Skips[0].Last = skip.Last
 		h.Skips[0].Ticks += skip.Ticks

@@ -25,6 +25,10 @@ func OfCall(p Plan, at time.Time) time.Time {
 type Call struct {
 	Time   time.Time // when it began. Its wait for the backend counts as part of the wait of RunTick
 	Origin Origin
+
+	// AnyRerun lets a call whose tick has had its turn start the requested rerun of another tick. A function of a Go
+	// program may use the tick that it has passed, and so must not be called for another.
+	AnyRerun bool
 }
 
 // Origin identifies the crontab line that has made a call. It is stored with the call's run.

@@ -13,7 +13,7 @@ const (
 	NoRecord      Record = iota
 	TickRecord           // NAME@tick or NAME@rerun-N@tick, with the tick in RFC 3339
 	ZoneRecord           // NAME@zone
-	HistoryRecord        // @job:NAME, @job-pause:NAME or @job-rerun:NAME
+	HistoryRecord        // @job:NAME, @job-pause:NAME, @job-rerun:NAME or @job-request:NAME@tick
 )
 
 // The name of a job follows these prefixes in the names of its entries; see package history.
@@ -22,14 +22,19 @@ const (
 	HistoryPrefix = EntryPrefix + ":"
 	PausePrefix   = EntryPrefix + "-pause:"
 	RequestPrefix = EntryPrefix + "-rerun:"
+
+	TickRequestPrefix = EntryPrefix + "-request:" // The name of the job is followed by "@" and a tick.
 )
+
+// MaxJobName is the longest name of a job, in bytes. The names of its records and entries are up to 46 bytes longer.
+const MaxJobName = 4050
 
 // ZoneSuffix follows the name of a job in the name of its ZoneRecord.
 const ZoneSuffix = "@zone"
 
 // CutEntry splits the name of an entry into its prefix and the name of its job.
 func CutEntry(name string) (prefix, job string, ok bool) {
-	for _, prefix := range []string{HistoryPrefix, PausePrefix, RequestPrefix} {
+	for _, prefix := range []string{HistoryPrefix, PausePrefix, RequestPrefix, TickRequestPrefix} {
 		if job, ok := strings.CutPrefix(name, prefix); ok {
 			return prefix, job, true
 		}
@@ -45,17 +50,23 @@ func RecordOf(name string) Record {
 	if _, _, ok := CutEntry(name); ok {
 		return HistoryRecord
 	}
-	at := strings.LastIndexByte(name, '@')
-	if at < 0 {
-		return NoRecord
-	}
-	if name[at:] == ZoneSuffix {
+	if strings.HasSuffix(name, ZoneSuffix) {
 		return ZoneRecord
 	}
-	if _, err := time.Parse(time.RFC3339Nano, name[at+1:]); err == nil {
+	if _, _, ok := CutTick(name); ok {
 		return TickRecord
 	}
 	return NoRecord
+}
+
+// CutTick splits a name of the form NAME@tick.
+func CutTick(name string) (before string, tick time.Time, ok bool) {
+	at := strings.LastIndexByte(name, '@')
+	if at < 0 {
+		return "", time.Time{}, false
+	}
+	tick, err := time.Parse(time.RFC3339Nano, name[at+1:])
+	return name[:at], tick, err == nil
 }
 
 type claimKey struct{}

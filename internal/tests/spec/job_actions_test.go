@@ -69,8 +69,11 @@ func TestRerunIsExcludedByItsOnceAndNotByTheHistory(t *testing.T) {
 	})
 }
 
-func TestRerunSurvivesADeploymentAndLapsesAtTheNextTick(t *testing.T) {
-	for restart, recent := range map[string]string{"30m": "0#2 succeeded, 0#1 failed", "61m": "1#1 succeeded, 0#1 failed"} {
+func TestRerunSurvivesADeploymentAndTheNextTick(t *testing.T) {
+	for restart, recent := range map[string]string{
+		"30m": "0#2 succeeded, 0#1 failed",
+		"61m": "1#1 succeeded, 0#2 succeeded, 0#1 failed",
+	} {
 		withFleet(t, func(t *testing.T, f *fleet) {
 			n := f.start(pawl.ScheduleOptions{}, failJob)
 			f.until("1m")
@@ -103,7 +106,6 @@ func TestRerunOfAMissedTickRecordsIt(t *testing.T) {
 		f.until("2h30m")
 		f.startThree(o, succeed)
 		f.until("2h31m")
-		wantIs(t, f.rerun(1, 0), pawl.ErrInvalid)
 		wantIs(t, f.rerun(2, 0), nil)
 		f.until("2h32m")
 		f.wantRecent("2#1 succeeded, 2 to 2: no node reported a run")
@@ -279,6 +281,9 @@ func TestLastTickOfAPlanIsRetried(t *testing.T) {
 		<-n.run(pawl.ScheduleOptions{Retries: 1}, failJob).done
 		wantIs(t, n.err, nil)
 		f.wantRecent("0#2 failed, 0#1 failed")
-		wantIs(t, f.rerun(0, 2), pawl.ErrInvalid)
+
+		wantIs(t, f.rerun(0, 2), nil)
+		<-f.startOn(n.plan, succeed).done
+		f.wantRecent("0#3 succeeded, 0#2 failed, 0#1 failed")
 	})
 }

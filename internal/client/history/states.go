@@ -1,0 +1,264 @@
+package history
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/pawl-lock/pawl/internal/client/plan"
+)
+
+// This file remembers how ticks have ended, for longer than the list of runs does. It says which ticks an operator can
+// rerun, and which runs wait for a takeover.
+
+// RememberedTicks is for how many further ticks, and plan.MaxClockSkew, a job remembers a tick.
+const RememberedTicks = 30
+
+// LastTickRetention is for how long a job remembers the last tick of its plan.
+const LastTickRetention = 30 * 24 * time.Hour
+
+// maxStates bounds the size of a history. A job that runs every minute remembers 90 ticks.
+const maxStates = 100
+
+// State is the last outcome of a tick. A tick that has succeeded in its first attempt has none.
+type State struct {
+	Tick    time.Time     `json:"tick"`
+	Keep    time.Duration `json:"ns"`                // how long after the tick the state lasts
+	Attempt int           `json:"attempt,omitempty"` // 0: it was skipped
+	Outcome string        `json:"outcome"`           // of that attempt, or a SkipReason
+
+	Deleted bool `json:"deleted,omitempty"`  // it has succeeded, but an operator has deleted its record
+	GivenUp bool `json:"given_up,omitempty"` // its run has not finished, and no idle node takes it over
+}
+
+func (s State) compare(tick time.Time) int { return s.Tick.Compare(tick) }
+
+// run returns what s knows about the last attempt.
+func (s State) run() Run {
+	if s.Attempt == 0 {
+		return Run{Tick: s.Tick, Outcome: Skipped, Error: SkipReason(s.Outcome).String()}
+	}
+	return Run{Tick: s.Tick, Attempt: s.Attempt, Outcome: s.Outcome, Final: true}
+}
+
+// States are sorted by tick.
+type States []State
+
+// find returns the state of tick, or nil.
+func (all States) find(tick time.Time) *State {
+	if i, found := slices.BinarySearchFunc(all, tick, State.compare); found {
+		return &all[i]
+	}
+	return nil
+}
+
+// with adds s, or replaces the state of its tick.
+func (all States) with(s State) States {
+	i, found := slices.BinarySearchFunc(all, s.Tick, State.compare)
+	if found {
+		all[i] = s
+		return all
+	}
+	return slices.Insert(all, i, s)
+}
+
+// Remember adds the outcomes of the listed runs to the states, and drops those that are too old. A writer calls it after
+// its changes, and a reader after it has read h. p is the plan, or nil if the caller has none.
+func (h *History) Remember(p plan.Plan, now time.Time) {
+	if h.States == nil {
+		h.States = States{}
+		h.rememberSkips(p, now)
+	}
+
+	for _, r := range h.lastAttempts() {
+		known := h.States.find(r.Tick)
+		switch {
+		case known != nil && known.Deleted && r.Outcome == Succeeded:
+		case r.Outcome == Succeeded && r.Attempt == 1 && r.Rerun == 0:
+			h.States = slices.DeleteFunc(h.States, func(s State) bool { return s.Tick.Equal(r.Tick) })
+		case known == nil || known.Attempt != r.Attempt || known.Outcome != r.Outcome:
+			h.States = h.States.with(State{Tick: r.Tick, Attempt: r.Attempt, Outcome: r.Outcome})
+		}
+	}
+
+	for i, s := range h.States {
+		h.States[i].Keep = max(s.Keep, h.Keep(s.Tick))
+	}
+	h.States = slices.DeleteFunc(h.States, func(s State) bool { return now.Sub(s.Tick) >= s.Keep })
+	h.States = h.States[max(len(h.States)-maxStates, 0):]
+}
+
+// rememberSkips derives states from the series of skipped ticks, for a history that was stored without states.
+func (h *History) rememberSkips(p plan.Plan, now time.Time) {
+	for _, skip := range h.Skips {
+		ticks := []time.Time{skip.First, skip.Last}
+		if p != nil && plan.Has(p, skip.First) && plan.Count(p, skip.First, skip.Last) == skip.Ticks {
+			ticks = lastTicks(p, skip)
+		}
+		for _, tick := range ticks {
+			if h.ListsRunsOf(tick, now) { // Otherwise it may have been rerun.
+				h.States = h.States.with(State{Tick: tick, Outcome: string(skip.Reason)})
+			}
+		}
+	}
+}
+
+// lastTicks returns as many ticks of a series as can have a state.
+func lastTicks(p plan.Plan, skip Skip) []time.Time {
+	ticks := []time.Time{skip.Last}
+	for len(ticks) < min(skip.Ticks, maxStates) {
+		tick := plan.Last(p, ticks[len(ticks)-1].Add(-1)).UTC()
+		if tick.Before(skip.First) {
+			break
+		}
+		ticks = append(ticks, tick)
+	}
+	return ticks
+}
+
+// lastAttempts returns the last ended run of each tick that has a listed one.
+func (h *History) lastAttempts() []Run {
+	var last []Run
+	for _, r := range h.Ended() {
+		if !slices.ContainsFunc(last, func(o Run) bool { return o.Tick.Equal(r.Tick) }) {
+			last = append(last, r)
+		}
+	}
+	return last
+}
+
+// Keep returns for how long after tick the job remembers it: under its present plan, or under the one that has run it.
+func (h *History) Keep(tick time.Time) time.Duration {
+	const century = 100 * 365 * 24 * time.Hour
+	span := LastTickRetention
+	if ticks := h.pendingTicks(); len(ticks) > RememberedTicks {
+		span = ticks[RememberedTicks].Sub(ticks[0])
+	} else if len(h.Gaps) == 0 && !h.Period.Tick.IsZero() && !h.Period.Next.IsZero() {
+		span = min(h.Period.Next.Sub(h.Period.Tick), century/RememberedTicks) * RememberedTicks
+	} else if !h.Period.Next.IsZero() {
+		span += max(h.Period.Next.Sub(tick), 0)
+	}
+
+	keep := min(span, century) + plan.MaxClockSkew + min(h.Jitter, century)
+	for _, l := range h.Records {
+		if l.Has(tick) {
+			keep = max(keep, l.Keep)
+		}
+	}
+	return keep
+}
+
+// LastKnown is LastAttempt, but also knows the ticks whose runs are no longer listed.
+func (h *History) LastKnown(tick time.Time) *Run {
+	last, state := h.LastAttempt(tick), h.States.find(tick)
+	if state != nil && (last == nil || last.Outcome == Skipped || last == h.Success && last.Attempt < state.Attempt) {
+		return new(state.run())
+	}
+	return last
+}
+
+// Open returns the last attempts of the ticks that can be rerun, the oldest first. Those ticks have failed, were skipped
+// or interrupted, or have had their record deleted.
+func (h *History) Open(now time.Time) []Run {
+	var open []Run
+	for _, s := range h.States {
+		if h.IsOpen(s.Tick, now) {
+			open = append(open, *h.LastKnown(s.Tick))
+		}
+	}
+	return open
+}
+
+// IsOpen reports whether Open has tick.
+func (h *History) IsOpen(tick, now time.Time) bool {
+	s := h.States.find(tick)
+	switch {
+	case s == nil, now.Sub(tick) >= s.Keep:
+		return false
+	case s.Attempt == 0 && tick.After(now): // An edit has dropped it, but a node with the earlier plan would still run it.
+		return false
+	case h.Running != nil && h.Running.Tick.Equal(tick):
+		return false
+	}
+	return s.Outcome != Succeeded || s.Deleted
+}
+
+// NextDropped returns the next tick that an edit has dropped, or the zero time. It is open from then on.
+func (h *History) NextDropped(now time.Time) time.Time {
+	i := slices.IndexFunc(h.States, func(s State) bool { return s.Outcome == string(Edited) && s.Tick.After(now) })
+	if i < 0 {
+		return time.Time{}
+	}
+	return h.States[i].Tick
+}
+
+// LatestOpen returns the last attempt of the latest tick that has had its turn, if that has not succeeded and is open.
+// It returns nil while the next tick is due.
+func (h *History) LatestOpen(now time.Time) *Run {
+	next := cmp.Or(h.Period.Next, h.Next)
+	if h.Caller == ByTry || !next.IsZero() && !now.Before(next) {
+		return nil
+	}
+	for _, s := range slices.Backward(h.States) {
+		hadTurn := s.Outcome != string(Edited) && s.Tick.Sub(now) <= plan.MaxClockSkew
+		if !hadTurn {
+			continue
+		}
+		if s.Outcome == Succeeded || !h.IsOpen(s.Tick, now) || h.IsSuperseded(s.Tick, now) {
+			return nil
+		}
+		return h.LastKnown(s.Tick)
+	}
+	return nil
+}
+
+// Unrun returns the latest tick of a job that is too new to have run or skipped any, or the zero time.
+func (h *History) Unrun() time.Time {
+	if h.Running != nil || h.Last != nil || len(h.Skips) > 0 || h.Awaits(h.Period.Tick) || h.States.find(h.Period.Tick) != nil {
+		return time.Time{}
+	}
+	return h.Period.Tick
+}
+
+// Reopen lets an operator rerun a tick that has no record: the Unrun one, or one that has succeeded. It reports whether
+// that has changed h.
+func (h *History) Reopen(tick time.Time) bool {
+	state := State{Tick: tick.UTC(), Keep: h.Keep(tick), Attempt: 1, Outcome: Succeeded, Deleted: true}
+	switch last := h.LastKnown(tick); {
+	case tick.Equal(h.Unrun()):
+		state = State{Tick: state.Tick, Keep: state.Keep, Outcome: string(Undeployed)}
+	case last == nil:
+	case last.Outcome == Succeeded:
+		state.Attempt = last.Attempt
+	default:
+		return false
+	}
+	known := h.States.find(tick)
+	changed := known == nil || known.Deleted != state.Deleted
+	h.States = h.States.with(state)
+	return changed
+}
+
+// IsUnfinished reports whether run, the last attempt of its tick, waits for a takeover. That ends when a later tick has
+// had its turn, except for a rerun that an operator has requested.
+func (h *History) IsUnfinished(run *Run, now time.Time) bool {
+	stopped := run.Outcome == Interrupted || run.Outcome == Died || run.Outcome == Lost
+	state := h.States.find(run.Tick)
+	return stopped && !run.Final && state != nil && !state.GivenUp && (run.Requested || !h.IsSuperseded(run.Tick, now))
+}
+
+// IsSuperseded reports whether a later tick was started, or skipped for another reason than a pause. It ignores the ticks
+// of a node whose clock was far ahead.
+func (h *History) IsSuperseded(tick, now time.Time) bool {
+	isLater := func(t time.Time) bool { return t.After(tick) && t.Sub(now) <= plan.MaxClockSkew }
+	return h.Running != nil && isLater(h.Running.Tick) ||
+		slices.ContainsFunc(h.Ended(), func(r Run) bool { return isLater(r.Tick) }) ||
+		slices.ContainsFunc(h.Skips, func(s Skip) bool { return s.Reason != Paused && isLater(s.Last) })
+}
+
+// GiveUp notes that the tick of run has failed, unless it has had another run since.
+func (h *History) GiveUp(run Run) {
+	if state := h.States.find(run.Tick); state != nil && run.Is(h.LastAttempt(run.Tick)) {
+		state.GivenUp = true
+	}
+}

@@ -1,0 +1,251 @@
+package spec
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/pawl-lock/pawl"
+)
+
+// TestEveryTickEnds combines deployments, edits of the plan and its zone, pauses, deaths, downtimes and reruns at random.
+// Afterwards every tick has succeeded or is shown as failed or skipped, and a rerun of each makes all succeed, once.
+func TestEveryTickEnds(t *testing.T) {
+	for seed := range uint64(tickSeeds) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			withFleet(t, func(t *testing.T, f *fleet) {
+				s := newTickScenario(f, seed)
+				for range 25 {
+					s.step()
+				}
+				s.settle()
+				s.checkShown()
+				s.rerunAll()
+				if t.Failed() {
+					t.Logf("options: %+v\n%s", s.options, s.log)
+				}
+			})
+		})
+	}
+}
+
+const tickSeeds = 30
+
+// everyThreeHours has a tick every three hours in a zone, at a minute.
+func everyThreeHours(zoneHours, minute int) pawl.Plan {
+	offset := time.Duration(zoneHours)*time.Hour + time.Duration(minute)*time.Minute
+	return planFunc(func(t time.Time) time.Time { return t.Add(-offset).Truncate(3 * time.Hour).Add(3*time.Hour + offset) })
+}
+
+// tickScenario is one run of TestEveryTickEnds. It lasts less than 30 ticks, so the job remembers all.
+type tickScenario struct {
+	*fleet
+	random  *rand.Rand
+	options pawl.ScheduleOptions
+	plan    pawl.Plan // of the last deployment
+	live    []*jobNode
+	paused  bool
+
+	owed      map[time.Time]bool // the ticks that have begun, or were due under the only plan in use
+	countedTo time.Time          // of the latter
+
+	mu        sync.Mutex
+	log       string
+	running   map[*jobNode]bool
+	succeeded map[time.Time]bool
+	healthy   bool // every run succeeds
+}
+
+func newTickScenario(f *fleet, seed uint64) *tickScenario {
+	s := &tickScenario{fleet: f, random: rand.New(rand.NewPCG(seed, 0)), plan: everyThreeHours(0, 0), countedTo: time.Now(),
+		owed: map[time.Time]bool{}, running: map[*jobNode]bool{}, succeeded: map[time.Time]bool{}}
+	s.options = pawl.ScheduleOptions{SkipMissed: s.random.IntN(4) == 0, Attempts: s.random.IntN(4), Retries: s.random.IntN(2)}
+	s.startNode()
+	return s
+}
+
+func (s *tickScenario) note(format string, args ...any) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.log += time.Now().UTC().Format("02 15:04:05 ") + fmt.Sprintf(format, args...) + "\n"
+}
+
+// work is the job. The runs of every fifth tick fail.
+func (s *tickScenario) work(ctx context.Context, n *jobNode) error {
+	tick := pawl.Tick(ctx).UTC()
+	s.note("node %d begins %v", slices.Index(s.nodes, n), tick)
+	s.mu.Lock()
+	if len(s.running) > 0 || s.succeeded[tick] {
+		s.t.Errorf("VIOLATION: the tick %v has succeeded, or overlaps another run", tick)
+	}
+	s.owed[tick], s.running[n] = true, true
+	s.mu.Unlock()
+
+	err := workFor(10*time.Minute+time.Millisecond)(ctx, n)
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.running, n)
+	if err == nil && !s.healthy && tick.Unix()/3600%5 == 0 {
+		return errNoPaper
+	}
+	s.succeeded[tick] = err == nil
+	return err
+}
+
+func (s *tickScenario) startNode() {
+	s.note("node %d starts, next %v", len(s.nodes), s.plan.Next(time.Now()).UTC())
+	n := s.add(pawl.Options{TTL: 2 * time.Minute})
+	n.plan = s.plan
+	s.live = append(s.live, n.run(s.options, s.work))
+	synctest.Wait()
+}
+
+// stopNode shuts down or kills the node that is running, or else the oldest.
+func (s *tickScenario) stopNode() {
+	if len(s.live) == 0 {
+		return
+	}
+	s.mu.Lock()
+	i := max(slices.IndexFunc(s.live, func(n *jobNode) bool { return s.running[n] }), 0)
+	s.mu.Unlock()
+	way := []string{"shutdown", "kill"}[s.random.IntN(2)]
+	s.note("%s of node %d", way, slices.Index(s.nodes, s.live[i]))
+	waysToStop[way](s.live[i])
+	s.live = slices.Delete(s.live, i, i+1)
+	synctest.Wait()
+}
+
+// pass lets time pass under the present plan.
+func (s *tickScenario) pass(d time.Duration) {
+	time.Sleep(d)
+	synctest.Wait()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for tick := s.plan.Next(s.countedTo); !tick.After(time.Now()); tick = s.plan.Next(tick) {
+		s.owed[tick.UTC()] = true
+	}
+	s.countedTo = time.Now()
+}
+
+// deploy replaces all nodes, either after they have stopped or one by one.
+func (s *tickScenario) deploy(p pawl.Plan) {
+	rolling := s.random.IntN(2) == 0
+	for !rolling && len(s.live) > 0 {
+		s.stopNode()
+	}
+	s.pass(0)
+	if dropped := s.plan.Next(time.Now()); dropped.Before(p.Next(time.Now())) {
+		s.mu.Lock()
+		s.owed[dropped.UTC()] = true
+		s.mu.Unlock()
+	}
+
+	old := s.live
+	s.live, s.plan = nil, p
+	s.startNode()
+	if rolling {
+		s.pass(time.Duration(s.random.IntN(200)) * time.Second)
+	}
+	current := s.live
+	for s.live = old; len(s.live) > 0; {
+		s.stopNode()
+	}
+	s.live = current
+	s.startNode() // The history has the plan of its last writer.
+}
+
+// step applies one event, mostly during a run.
+func (s *tickScenario) step() {
+	switch s.random.IntN(6) {
+	case 0, 1:
+		s.pass(time.Until(s.plan.Next(time.Now())) + time.Duration(s.random.IntN(500))*time.Second)
+	case 2:
+		s.pass(time.Duration(s.random.IntN(4*3600)) * time.Second)
+	case 3:
+		s.pass(time.Duration(s.random.IntN(60)) * time.Second)
+	}
+
+	switch s.random.IntN(8) {
+	case 0:
+		s.deploy(s.plan)
+	case 1, 2:
+		s.deploy(everyThreeHours(s.random.IntN(3), s.random.IntN(3)))
+	case 3, 4:
+		s.setPaused(!s.paused)
+	case 5:
+		s.stopNode()
+	case 6:
+		for len(s.live) > 0 {
+			s.stopNode()
+		}
+	case 7:
+		if ticks := s.job().RerunnableTicks(); len(ticks) > 0 && !s.paused {
+			s.request(ticks[s.random.IntN(len(ticks))])
+		}
+	}
+}
+
+func (s *tickScenario) setPaused(paused bool) {
+	s.note("paused: %v", paused)
+	if paused {
+		s.pause()
+	} else if s.paused {
+		s.resume()
+	}
+	s.paused = paused
+}
+
+func (s *tickScenario) request(r pawl.JobRun) {
+	s.note("request for %v, attempt %d", r.Tick, r.Attempt)
+	wantIs(s.t, s.observer.RerunJob(s.t.Context(), "job", r.Tick, r.Attempt), nil)
+}
+
+// settle lets one node run until every tick that is owed has passed, and no run is in progress.
+func (s *tickScenario) settle() {
+	s.setPaused(false)
+	s.startNode()
+	s.pass(time.Until(s.plan.Next(time.Now())) + 2*time.Hour)
+}
+
+// unsucceeded returns the ticks that are owed, and have not succeeded.
+func (s *tickScenario) unsucceeded() (ticks []time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for tick := range s.owed {
+		if !s.succeeded[tick] {
+			ticks = append(ticks, tick)
+		}
+	}
+	return ticks
+}
+
+func (s *tickScenario) checkShown() {
+	shown := s.job().RerunnableTicks()
+	for _, tick := range s.unsucceeded() {
+		i := slices.IndexFunc(shown, func(r pawl.JobRun) bool { return r.Tick.Equal(tick) })
+		if i < 0 {
+			s.t.Errorf("VIOLATION: the tick %v is lost", tick)
+		} else if r := shown[i]; r.Outcome == "interrupted" || !r.NextAttempt.IsZero() || r.RerunRequested {
+			s.t.Errorf("the tick %v has not ended: %+v", tick, r)
+		}
+	}
+}
+
+func (s *tickScenario) rerunAll() {
+	s.mu.Lock()
+	s.healthy = true
+	s.mu.Unlock()
+	for _, r := range s.job().RerunnableTicks() {
+		s.request(r)
+	}
+	s.pass(9 * time.Hour)
+	if left := s.unsucceeded(); len(left) > 0 {
+		s.t.Errorf("these ticks were not rerun: %v", left)
+	}
+}

@@ -1,0 +1,321 @@
+package spec
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/internal/client/history"
+	"github.com/pawl-lock/pawl/internal/client/plan"
+)
+
+// noting returns a job that notes each call in r, and then calls fn.
+func noting(r *ran, fn jobFunc) jobFunc {
+	return func(ctx context.Context, n *jobNode) error {
+		r.note(ctx, "")
+		return fn(ctx, n)
+	}
+}
+
+// deleteRecord deletes the record of the tick at an hour.
+func (f *fleet) deleteRecord(hour int) {
+	f.t.Helper()
+	name := "job@" + plan.Format(f.epoch.Add(time.Duration(hour)*time.Hour))
+	info, err := f.observer.Inspect(f.t.Context(), name)
+	if err != nil || info.Result == nil {
+		f.t.Fatalf("%s has no record: %v", name, err)
+	}
+	wantIs(f.t, f.observer.DeleteResult(f.t.Context(), name, info.Result.ID, &pawl.DeleteOptions{Tick: true}), nil)
+}
+
+// dropStates rewrites the history as a release does that does not know the states of ticks.
+func (f *fleet) dropStates() {
+	f.t.Helper()
+	stored, err := f.backend.Result(f.t.Context(), "@job:job")
+	wantIs(f.t, err, nil)
+	h, err := history.Decode(stored.Value)
+	wantIs(f.t, err, nil)
+	var fields map[string]json.RawMessage
+	text, _ := json.Marshal(h)
+	wantIs(f.t, json.Unmarshal(text, &fields), nil)
+	delete(fields, "states")
+	delete(fields, "gaps")
+	value, _ := history.Encode(h.Version+1, fields)
+	wantIs(f.t, f.backend.PutResult(f.t.Context(), "@job:job", value, 8*day), nil)
+}
+
+func TestBothTicksOfTwoDaysWithoutANodeAreRun(t *testing.T) {
+	for _, o := range []pawl.ScheduleOptions{{}, {SkipMissed: true}} {
+		withFleet(t, func(t *testing.T, f *fleet) {
+			start := func(fn jobFunc) *jobNode {
+				n := f.add(pawl.Options{})
+				n.plan = dailyAt(3)
+				return n.run(o, fn)
+			}
+			time.AfterFunc(12*time.Hour, start(succeed).stop)
+			f.until("60h")
+			fn, calls := counted(succeed)
+			for range 3 {
+				start(fn)
+			}
+			f.until("61h")
+
+			var operators sync.WaitGroup
+			for _, r := range f.job().RerunnableTicks() {
+				for range 3 {
+					operators.Go(func() { wantIs(t, f.observer.RerunJob(t.Context(), "job", r.Tick, r.Attempt), nil) })
+				}
+			}
+			operators.Wait()
+			f.until("61h30s")
+			wantCalls(t, calls, 2)
+			f.wantRerunnable("")
+			f.until("74h")
+			wantCalls(t, calls, 2)
+		})
+	}
+}
+
+func TestFailedTickIsRerunUntilItIsTooOld(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		fn, _ := inTurn(failJob, failJob, succeed)
+		f.startThree(pawl.ScheduleOptions{}, fn)
+		f.until("20h10m") // The runs are no longer listed.
+		f.wantRerunnable("1#1 failed, 0#1 failed")
+		want(t, "the latest tick is rerunnable", f.job().Rerunnable != nil, false)
+		wantText(t, f.rerun(1, 2), "the last one is attempt 1")
+		wantIs(t, f.rerun(1, 1), nil)
+		want(t, "requested", f.job().RerunnableTicks()[0].RerunRequested, true)
+		f.until("21h1s")
+		f.wantRerunnable("0#1 failed")
+		wantText(t, f.rerun(1, 2), "has succeeded", "delete-result --tick")
+
+		f.until("31h")
+		f.wantRerunnable("")
+		wantText(t, f.rerun(0, 1), "too old")
+		wantText(t, f.rerun(32, 0), "not due yet")
+		wantText(t, f.observer.RerunJob(t.Context(), "job", f.epoch.Add(30*time.Hour+time.Minute), 0), "That is no tick")
+	})
+}
+
+func TestRerunOfAFrequentJob(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		fn, _ := inTurn(failJob, succeed)
+		f.startOn(plan.Every(time.Second), fn)
+		f.until("10m500ms")
+		tick := f.job().RerunnableTicks()[0]
+		wantIs(t, f.observer.RerunJob(t.Context(), "job", tick.Tick, tick.Attempt), nil)
+		f.until("10m2s")
+		f.wantRerunnable("")
+	})
+}
+
+func TestRerunDisplacesNoTick(t *testing.T) {
+	for _, o := range []pawl.ScheduleOptions{{}, {SkipMissed: true}} {
+		for _, nodes := range []int{1, 3} {
+			t.Run(fmt.Sprint("SkipMissed=", o.SkipMissed, ",nodes=", nodes), func(t *testing.T) {
+				withFleet(t, func(t *testing.T, f *fleet) {
+					first := f.start(o, failJob)
+					f.until("61m")
+					first.shutDown()
+
+					var r ran
+					f.until("119m")
+					for range nodes {
+						f.start(o, noting(&r, workFor(10*time.Minute)))
+					}
+					f.until("2h1m")
+					wantIs(t, f.rerun(1, 1), nil) // It waits for the tick 2.
+					f.until("2h55m")
+					f.deleteRecord(1)
+					f.until("4h55m")
+					wantIs(t, f.rerun(1, 2), nil) // The tick 5 waits for it.
+					f.until("5h30m")
+					wantSafe(t, "runs", strings.ReplaceAll(r.String(), "04:55:20", "04:55:00"), "02:00 at 02:00:00, 01:00 at 02:10:00, "+
+						"03:00 at 03:00:00, 04:00 at 04:00:00, 01:00 at 04:55:00, 05:00 at 05:05:20")
+				})
+			})
+		}
+	}
+}
+
+func TestRequestedRerunIsTakenOverAfterLaterTicks(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		fn, _ := inTurn(failJob, succeed, succeed, die, succeed)
+		f.startThree(pawl.ScheduleOptions{}, fn)
+		f.until("2h10m")
+		wantIs(t, f.rerun(0, 1), nil)
+		f.until("2h12m")
+		f.wantRecent("2#1 succeeded, 1#1 succeeded, 0#3 succeeded, 0#2 died, 0#1 failed")
+	})
+}
+
+func TestTickWhoseRecordWasDeletedIsRerun(t *testing.T) {
+	for _, hour := range []int{0, 14} { // The history no longer lists the run of the first.
+		withFleet(t, func(t *testing.T, f *fleet) {
+			fn, calls := counted(succeed)
+			f.startOn(nil, fn)
+			f.until("14h10m")
+			wantText(t, f.rerun(hour, 1), "succeeded", "delete-result --tick")
+			f.deleteRecord(hour)
+			f.wantRerunnable(fmt.Sprint(hour, "#1 succeeded"))
+			want(t, "the latest tick is rerunnable", f.job().Rerunnable != nil, false)
+			wantIs(t, f.rerun(hour, 1), nil)
+			wantIs(t, f.rerun(hour, 1), nil)
+			f.until("14h30m")
+			wantCalls(t, calls, 16)
+			f.wantSuccess(float64(hour))
+			f.wantRerunnable("")
+			wantText(t, f.rerun(hour, 2), "has succeeded")
+			f.startOn(nil, fn)
+			f.until("29h30m")
+			wantCalls(t, calls, 31)
+			f.wantRerunnable("")
+		})
+	}
+}
+
+func TestRecordThatWasDeletedInTheBackendIsRerun(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		fn, calls := counted(succeed)
+		f.startOn(nil, fn)
+		record, err := f.backend.Result(t.Context(), "job@2000-01-01T00:00:00Z")
+		wantIs(t, err, nil)
+		wantIs(t, f.backend.DeleteResult(t.Context(), record), nil)
+		wantIs(t, f.rerun(0, 1), nil)
+		f.until("6m")
+		wantCalls(t, calls, 2)
+	})
+}
+
+func TestNewJobRunsItsLatestTickOnRequest(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		f.until("12h")
+		fn, calls := counted(succeed)
+		f.startOn(dailyAt(3), fn)
+		f.startOn(dailyAt(3), fn)
+		f.until("12h1m")
+		f.wantRerunnable("3#0 skipped")
+		want(t, "the latest tick is rerunnable", f.job().Rerunnable != nil, false)
+		wantIs(t, f.rerun(-21, 0), pawl.ErrInvalid)
+		wantIs(t, f.rerun(3, 0), nil)
+		wantIs(t, f.rerun(3, 0), nil)
+		f.until("12h6m")
+		wantCalls(t, calls, 1)
+		f.wantRecent("3#1 succeeded")
+
+		// The record still refuses the tick when the history has forgotten it.
+		wantIs(t, f.observer.DeleteJob(t.Context(), "job"), nil)
+		f.until("14h")
+		wantText(t, f.rerun(3, 0), "delete-result --tick")
+		f.until("26h")
+		wantCalls(t, calls, 1)
+	})
+}
+
+func TestRunTickRerunsAnEarlierTick(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		var o pawl.ScheduleOptions
+		for hour, fn := range []jobFunc{failJob, failJob, succeed} {
+			f.until(fmt.Sprint(hour, "h"))
+			want(t, "failed", f.call(o, 0, fn) != nil, hour < 2)
+		}
+		edited := f.observer.ScheduleOn("job", dailyAt(2))
+		wantIs(t, byRunTick(edited, f.epoch, nothing), pawl.ErrInvalid)
+		wantIs(t, f.rerun(0, 1), nil)
+		wantIs(t, f.rerun(1, 1), nil)
+		f.wantRefusal(o, 0, "succeeded") // Its function may use the tick that it has passed.
+
+		wantIs(t, byRunTick(edited, f.epoch, nothing), nil)
+		f.wantSuccess(0)
+		command := plan.WithCall(t.Context(), plan.Call{Time: time.Now(), AnyRerun: true})
+		wantIs(t, edited.RunTick(command, f.epoch.Add(2*time.Hour), 0, nothing), nil)
+		f.wantSuccess(1)
+		wantTickError(t, edited.RunTick(command, f.epoch.Add(2*time.Hour), 0, nothing), "succeeded")
+	})
+}
+
+// A request that was stored without an entry for its tick has lapsed at the next tick.
+func TestStoredRequestForAnEarlierTickStaysLapsed(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		f.startOn(nil, failJob).shutDown()
+		value, _ := history.Encode(1, history.Request{Tick: f.epoch, Attempt: 1})
+		wantIs(t, f.backend.PutResult(t.Context(), "@job-rerun:job", value, day), nil)
+		want(t, "requested", f.job().RerunRequested, true)
+		f.until("61m")
+		f.startOn(nil, succeed)
+		f.until("90m")
+		f.wantRecent("1#1 succeeded, 0#1 failed")
+		want(t, "requested", f.job().RerunnableTicks()[0].RerunRequested, false)
+	})
+}
+
+func TestHistoryWithoutStatesShowsItsOpenTicks(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		f.startOn(nil, failJob).shutDown()
+		f.until("4h")
+		f.startOn(nil, succeed).shutDown()
+		f.dropStates()
+		f.wantRerunnable("3#0 skipped, 1#0 skipped, 0#1 failed") // A reader has only the ends of a series.
+		f.startOn(nil, succeed)
+		f.wantRerunnable("3#0 skipped, 2#0 skipped, 1#0 skipped, 0#1 failed")
+	})
+}
+
+func TestHistoryOfManyFailuresIsBounded(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		f.startOn(plan.Every(time.Second), func(ctx context.Context, _ *jobNode) error {
+			if s := pawl.Tick(ctx).Unix(); s%3 == 0 || s%7 == 0 {
+				return errNoPaper
+			}
+			return nil
+		})
+		f.until("15m")
+		stored, err := f.backend.Result(t.Context(), "@job:job")
+		wantIs(t, err, nil)
+		if ticks := len(f.job().RerunnableTicks()); len(stored.Value) > 8<<10 || ticks < history.RememberedTicks {
+			t.Errorf("the history has %d bytes, and %d rerunnable ticks", len(stored.Value), ticks)
+		}
+	})
+}
+
+// A node reads one entry every 20 s while one of the last three ticks has failed.
+func TestPollsAfterAFailureEnd(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		fn, _ := inTurn(failJob, succeed)
+		n := f.startOn(nil, fn)
+		f.until("3h1m")
+		if reads := n.Calls("Result"); reads > 3*180+40 {
+			t.Errorf("%d reads in three hours", reads)
+		}
+		before := n.Calls("Result")
+		f.until("3h59m")
+		if reads := n.Calls("Result") - before; reads > 6 {
+			t.Errorf("%d reads in an idle hour", reads)
+		}
+	})
+}
+
+func TestLongestJobNameCanBeRerun(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		name, tick := strings.Repeat("x", 4050), f.epoch.Add(123456789)
+		job := f.observer.ScheduleOn(name, plan.Single(tick))
+		f.until("1s")
+		wantIs(t, byRunTick(job, tick, func(context.Context) error { return errNoPaper }), errNoPaper)
+		wantIs(t, f.observer.RerunJob(t.Context(), name, tick, 1), nil)
+		wantIs(t, byRunTick(job, tick, nothing), nil)
+
+		tooLong := f.observer.Schedule(name+"x", time.Hour)
+		for _, err := range []error{tooLong.Run(t.Context(), nothing), byRunTick(tooLong, f.epoch, nothing),
+			byTry(tooLong, f.epoch, nothing)} {
+			wantText(t, err, "4051 bytes: at most 4050")
+			want(t, "invalid", errors.Is(err, pawl.ErrInvalid), true)
+		}
+	})
+}

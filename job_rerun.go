@@ -1,0 +1,147 @@
+package pawl
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/pawl-lock/pawl/internal/client/history"
+	"github.com/pawl-lock/pawl/internal/client/plan"
+	"github.com/pawl-lock/pawl/internal/drivers/forwrite"
+)
+
+// This file has an operator's request for a rerun. The nodes serve it in job_idle.go, and RunTick in job_call.go.
+
+// RerunJob requests one more run of a tick in [Job.RerunnableTicks]. tick and attempt are those of that list, so any
+// number of requests for one failure give one run. It does not wait for that run. A tick that has succeeded is refused,
+// unless its record was deleted with [Client.DeleteResult].
+//
+// One node in [Schedule.Run] starts the rerun with the same [Tick], when no tick is due and the job's mutex is free. For
+// the last three ticks that takes about half a minute. For an older tick, a deleted record and a new job it takes until
+// the job's next run, the start of a node, or at most an hour. A call of [Schedule.RunTick] for that tick starts it too.
+// If the failed run is [JobRun.Abandoned] or has died, it may still be executing, and the rerun may overlap it.
+//
+// RerunJob returns [ErrNotHeld] if the job has no history, [ErrInvalid] with the reason if that attempt cannot be rerun,
+// and [errors.ErrUnsupported] on a backend without a history. ctx bounds the call, which can be repeated after any error.
+func (c *Client) RerunJob(ctx context.Context, name string, tick time.Time, attempt int) error {
+	ctx = forwrite.Context(ctx)
+	o := c.begin(ctx, "rerun job", name)
+	store, err := c.openJob(name)
+	if err != nil {
+		return err
+	}
+	if err := checkJobName(name); err != nil {
+		return err
+	}
+
+	entries, err := store.entries(ctx, tick)
+	if err != nil {
+		return o.wrap(err)
+	}
+	h := &entries.History
+	if h.Version == 0 {
+		return errNoJob(name)
+	}
+
+	reopen := false
+	if mayLackRecord(h, tick) {
+		_, err := store.result(ctx, store.ofTick(tick).name)
+		reopen = errors.Is(err, ErrNotHeld)
+		if err != nil && !reopen {
+			return o.wrap(err)
+		}
+	}
+	if reopen {
+		h.Reopen(tick)
+	}
+
+	request := history.Request{Tick: tick.UTC(), Attempt: attempt}
+	if refusal := refuseRerun(entries, request, time.Now()); refusal != "" {
+		return invalid("job %q cannot be rerun: %s", name, refusal)
+	}
+	if reopen {
+		if err := store.reopen(ctx, tick); err != nil {
+			return o.wrap(err)
+		}
+	}
+
+	// The nodes poll the second entry, and read the first when that has changed.
+	if err := store.ofTick(tick).putRequest(ctx, plan.TickRequestPrefix, request, retentionOf(h)); err != nil {
+		return o.wrap(err)
+	}
+	return o.wrap(store.putRequest(ctx, plan.RequestPrefix, request, retentionOf(h)))
+}
+
+// mayLackRecord reports whether tick can be rerun if it has no record, although h does not show it as open.
+func mayLackRecord(h *history.History, tick time.Time) bool {
+	last := h.LastKnown(tick)
+	if last == nil {
+		return !tick.IsZero() && tick.Equal(h.Unrun())
+	}
+	neverRecorded := h.Starts(*last) > 0
+	mayHaveExpired := false
+	for _, l := range h.Lifetimes() {
+		mayHaveExpired = mayHaveExpired || l.Has(tick) && time.Since(tick) >= l.Keep
+	}
+	return last.Outcome == history.Succeeded && !h.IsOpen(tick, time.Now()) && !neverRecorded && !mayHaveExpired
+}
+
+// refuseRerun says why request cannot be served, or returns "".
+func refuseRerun(e *history.Entries, request history.Request, now time.Time) string {
+	const deleteFirst = "To run it again, first delete its record with 'pawl delete-result --tick' or DeleteResult"
+	h, tick := &e.History, plan.Format(request.Tick)
+	last, open := h.LastKnown(request.Tick), h.IsOpen(request.Tick, now)
+	switch {
+	case e.Pause.Active:
+		return "it is paused, so resume it first"
+	case h.Caller == history.ByTry:
+		return "another scheduler starts it, through a wrapper that cannot repeat a tick"
+	case open && request.Names(last):
+		return ""
+	case open:
+		return fmt.Sprintf("the request is for attempt %d of the tick %s, but the last one is attempt %d", request.Attempt,
+			tick, last.Attempt)
+	case last != nil && last.Outcome == history.Running:
+		return fmt.Sprintf("attempt %d of the tick %s is running", last.Attempt, tick)
+	case request.Tick.After(now):
+		return fmt.Sprintf("the tick %s is not due yet", tick)
+	case now.Sub(request.Tick) >= h.Keep(request.Tick), last != nil && last.Attempt > 0 && last.Outcome != history.Succeeded:
+		return fmt.Sprintf("the tick %s is too old: a job remembers a tick for %d further ticks and an hour", tick,
+			history.RememberedTicks)
+	case last != nil && last.Outcome == history.Succeeded:
+		return fmt.Sprintf("the tick %s has succeeded. %s", tick, deleteFirst)
+	case last == nil && h.Awaits(request.Tick):
+		return fmt.Sprintf("no node has started or skipped a tick since %s, so start one first", plan.Format(h.Pending))
+	}
+	return fmt.Sprintf("it remembers no failed or skipped tick at %s. That is no tick, or one that has succeeded. %s", tick,
+		deleteFirst)
+}
+
+func (s jobStore) putRequest(ctx context.Context, prefix string, request history.Request, keep time.Duration) error {
+	value, err := s.read(ctx, prefix)
+	if err != nil {
+		return err
+	}
+	return s.replace(ctx, prefix, value, history.DecodeRequest(value).Version, request, keep)
+}
+
+// reopen notes in the history that tick has no record, so that the nodes expect a request for it. The write loses to
+// that of a node, so it is repeated until it is read back.
+func (s jobStore) reopen(ctx context.Context, tick time.Time) error {
+	const maxWrites = 10
+	for range maxWrites {
+		h, err := s.history(ctx)
+		if err != nil {
+			return err
+		}
+		h.Remember(nil, time.Now())
+		if h.Version == 0 || h.Caller == history.ByTry || time.Since(tick) >= h.Keep(tick) || !h.Reopen(tick) {
+			return nil
+		}
+		if err := s.write(ctx, plan.HistoryPrefix, h.Version+otherStep, &h, retentionOf(&h)); err != nil {
+			return err
+		}
+	}
+	return fmt.Errorf("its history has no room for the tick %s, or keeps changing (%w)", plan.Format(tick), ErrUnavailable)
+}
