@@ -3,6 +3,7 @@ package spec
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"math"
 	"slices"
@@ -408,6 +409,54 @@ func TestNodeBehindALongRunSendsFewRequests(t *testing.T) {
 			if n := requests.Load(); n > 10*int32(long/time.Second) {
 				t.Errorf("same client: %t: %d requests in %v", sameClient, n, long)
 			}
+		})
+	}
+}
+
+func TestClientLogsAnOutageOnceForAllItsLoops(t *testing.T) {
+	bubble(t, func(t *testing.T, backend *memlock.Driver, locks *pawl.Client) {
+		var mu sync.Mutex
+		var records []string
+		locks = locks.With(pawl.Options{Logger: loggerOf(func(record string) {
+			mu.Lock()
+			defer mu.Unlock()
+			records = append(records, record)
+		})})
+		backend.Break(errors.New("connection refused"))
+		ctx, cancel := context.WithTimeout(t.Context(), 90*time.Second)
+		defer cancel()
+		var loops sync.WaitGroup
+		for i := range 20 {
+			loops.Go(func() { locks.Schedule(fmt.Sprint("job:", i), time.Hour).Run(ctx, nothing) })
+			loops.Go(func() { locks.Election(fmt.Sprint("leader:", i)).Run(ctx, "me", nothing) })
+		}
+		loops.Wait()
+
+		mu.Lock()
+		defer mu.Unlock()
+		if len(records) != 2 || !strings.Contains(records[1], "jobs_and_elections=40") {
+			t.Errorf("got the records %q, want two, with a count", records)
+		}
+	})
+}
+
+// A node of Run stores its history later, so a failure that passes is no cause for concern.
+func TestOnlyALastingFailureOfTheHistoryIsLogged(t *testing.T) {
+	for lasting, logged := range map[time.Duration]bool{20 * time.Second: false, 3 * time.Minute: true} {
+		withFleet(t, func(t *testing.T, f *fleet) {
+			var records atomic.Int32
+			n := f.add(pawl.Options{})
+			n.locks = n.locks.With(pawl.Options{Logger: loggerOf(func(string) { records.Add(1) })})
+			n.onHistory(func(context.Context) error {
+				if time.Since(f.epoch) < lasting {
+					return errors.New("the lock file is busy")
+				}
+				return nil
+			})
+			n.run(pawl.ScheduleOptions{}, succeed)
+			f.until("10m")
+			f.wantSuccess(0)
+			want(t, "logged", records.Load() > 0, logged)
 		})
 	}
 }
