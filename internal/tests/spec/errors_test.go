@@ -358,3 +358,20 @@ func TestCancelledRequestIsNoHolder(t *testing.T) {
 		t.must(a.Mutex("x")).Unlock()
 	})
 }
+
+func TestFullSemaphoreIsNotBlamedOnOneLease(t *testing.T) {
+	bubble(t, func(t *testing.T, _ *memlock.Driver, locks *pawl.Client) {
+		provider := locks.Semaphore("provider", 5)
+		for range 5 {
+			lease, err := provider.Lock(t.Context())
+			wantIs(t, err, nil)
+			defer lease.Unlock()
+		}
+		_, err := provider.TryLock(t.Context())
+		wantText(t, err, "all 5 permits are in use")
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		_, err = provider.Lock(ctx)
+		wantText(t, err, "all 5 permits are in use: gave up")
+	})
+}
