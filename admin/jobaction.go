@@ -138,9 +138,9 @@ func (s *pageData) consequences() g.Node {
 			fact("Effect", text("It continues at its next tick. The ticks of the pause stay skipped")))
 	}
 	r := j.Rerunnable
-	warning := j.RerunWarning()
+	warning := j.RerunWarning(*j.Rerunnable)
 	return nodes{
 		el("dl", fact("Tick", bold(s.Clock(r.Tick.Local()))), fact("Outcome", text(r.Outcome), runError(r)),
-			fact("When", text(j.RerunTiming()))),
+			fact("When", text(j.RerunTiming(*j.Rerunnable)))),
 		when(warning != "", func() g.Node { return el("p", class("danger"), bold("Warning: "), text(warning+".")) })}
 }

@@ -5,6 +5,7 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"regexp"
 	"strings"
@@ -58,12 +59,12 @@ func TestJobs(t *testing.T) {
 		return nil
 	})
 
-	s.prints("jobs", 0, `^NAME +STATE +LAST SUCCESS +LAST RUN +TOOK +RUNNING +NEXT TICK\n`+
-		`backup +ok +\w+ ago +succeeded +\S+s +- +in \w+\nreport +failing +never +failed `)
+	s.prints("jobs", 0, `^NAME +STATE +LAST SUCCESS +LAST RUN +TOOK +RUNNING +NEXT TICK +TO RERUN\n`+
+		`backup +ok +\w+ ago +succeeded +\S+s +- +in \w+ +-\nreport +failing +never +failed `)
 	s.prints("jobs --json rep", 0, `^\[\{"name":"report","state":"failing","failing":true,"overdue":false,"running":null,`+
 		`"last":\{"tick":"[^"]+","started":"[^"]+","duration_seconds":[^,]+,"node":"shop\\u001b\[2J \(pid \d+\)","attempt":1,`+
 		`"outcome":"failed","error":"no paper\\nstate: ok\\u202e"\},"last_success":null,"next":"[^"]+",`+
-		`"last_failure":\{.*\},"recent":\[\{.*\}\],"pause":null,.*"external":true\}\]$`)
+		`"last_failure":\{.*\},"recent":\[\{.*\}\],"pause":null,.*"external":true,"rerunnable_ticks":\[\]\}\]$`)
 	s.prints("job report", 2, `^state: +failing$`, `^  node: +shop\\x1b\[2J \(pid \d+\)$`,
 		`^  error: +no paper\\nstate: ok\\u202e$`)
 	s.prints("job --json backup", 0, `^\{"name":"backup","state":"ok",`)
@@ -111,7 +112,7 @@ func TestJobActions(t *testing.T) {
 
 	s.prints("job --rerun --attempt 2 report", 1, `attempt`)
 	for range 2 {
-		s.prints("job --rerun report", 0, `a rerun needs a call of its command before the next tick`)
+		s.prints("job --rerun report", 0, `a rerun needs another call of its command`)
 	}
 	s.prints("job report", 2, `^rerun: +requested`)
 	call(locks, "report", func(context.Context) error { return nil })
@@ -123,7 +124,7 @@ func TestJobActions(t *testing.T) {
 			j, err := locks.Job(t.Context(), "export")
 			return err == nil && j.Rerunnable != nil && j.Rerunnable.Abandoned
 		})
-		s.prints("job --rerun export", 64, `may still execute`, `pawl job --backend \S+ --rerun --attempt 1 export$`)
+		s.prints("job --rerun export", 64, `may still execute`, `pawl job --backend \S+ --rerun --tick \S+ --attempt 1 export$`)
 		s.prints("job --rerun --attempt 1 export", 0, `may still execute`, `requested a rerun`)
 		return nil
 	})
@@ -138,7 +139,8 @@ func TestJobsOfAnUnusedBackend(t *testing.T) {
 	for _, action := range []string{"--rerun", "--resume", "--pause --reason x"} {
 		s.prints("job report "+action, 1, `has no history`)
 	}
-	for _, flags := range []string{"--pause", "--reason x", "--attempt 1", "--rerun --attempt -1", "--rerun --resume"} {
+	for _, flags := range []string{"--pause", "--reason x", "--attempt 1", "--rerun --attempt -1", "--rerun --resume",
+		"--tick 2030-01-31T03:00:00Z", "--rerun --tick 2030-01-31", "--rerun --tick="} {
 		s.prints("job report "+flags, 64)
 	}
 	s.prints("job", 64)
@@ -147,4 +149,101 @@ func TestJobsOfAnUnusedBackend(t *testing.T) {
 	if s.exists("state") {
 		t.Error("a command that only reads has created the directory")
 	}
+}
+
+// openRedis returns a client of server.
+func openRedis(t *testing.T, server *redistest.Server) *pawl.Client {
+	d, err := redislock.Open(t.Context(), server.URL, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	locks := pawl.New(d).With(pawl.Options{Logger: slog.New(slog.DiscardHandler)})
+	t.Cleanup(func() { locks.Close() })
+	return locks
+}
+
+const year = 365 * 24 * time.Hour
+
+func TestAnyTickIsRerun(t *testing.T) {
+	t.Parallel()
+	server := redistest.Start(t)
+	s, locks := onRedis(t, server), openRedis(t, server)
+	latest := time.Now().UTC().Truncate(year)
+	earlier := latest.Add(-year)
+	locks.Schedule("report", year).RunTick(t.Context(), earlier, 0, func(context.Context) error { return errors.New("no paper") })
+	at := func(tick time.Time) string { return tick.Format(time.RFC3339) }
+	wantCall := func(want string) {
+		t.Helper()
+		p := s.start("run", "--schedule", "@every 8760h", "report", "--", "printenv", "PAWL_TICK")
+		p.wantCode(0)
+		if got := strings.TrimSpace(p.out.String()); got != want {
+			t.Errorf("%sthe call has run the tick %q, want %q", testkit.ViolationIf(want == ""), got, want)
+		}
+	}
+
+	s.prints("job --rerun --tick "+at(earlier)+" report", 0, `requested a rerun`)
+	s.prints("job report", 2, `^These ticks can be run again.*\n.*\n\S+ +failed +1 +a rerun is requested$`)
+	wantCall(at(latest)) // The tick that is due comes first.
+	s.prints("jobs --needs-attention", 0, `^report +ok .* 1$`)
+	s.prints("job --rerun report", 1, `has succeeded.*delete-result .*--tick report@`, `--rerun --tick `+at(earlier)+` report$`)
+	wantCall(at(earlier))
+	wantCall("")
+	s.prints("jobs --needs-attention", 0, `\A\z`)
+
+	s.prints("job --rerun --tick "+at(latest)+" report", 1, `has succeeded.*'pawl delete-result --tick'$`)
+	s.prints("job --rerun --tick 1980-01-01T00:00:00Z report", 1, `too old`)
+	info, err := locks.Inspect(t.Context(), "report@"+at(earlier))
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.prints("delete-result --tick --id "+info.Result.ID+" report@"+at(earlier), 0, `--rerun --tick `+at(earlier)+` report$`)
+	s.prints("job report", 0, `^\S+ +succeeded +2 +its record was deleted$`)
+	s.prints("job --rerun --tick "+at(earlier)+" report", 0)
+	wantCall(at(earlier))
+	wantCall("")
+}
+
+func TestActionsOnManyJobs(t *testing.T) {
+	t.Parallel()
+	server := redistest.Start(t)
+	s, locks := onRedis(t, server), openRedis(t, server)
+	tick := time.Now().Truncate(year)
+	// callAll fails every tenth job if fail is set, and returns how many have run.
+	callAll := func(fail bool) (ran int) {
+		for i := range 100 {
+			locks.Schedule(fmt.Sprint("invoice:", i), year).RunTick(t.Context(), tick, 0, func(context.Context) error {
+				ran++
+				if fail && i%10 == 0 {
+					return errors.New("no paper")
+				}
+				return nil
+			})
+		}
+		return ran
+	}
+	callAll(true)
+	locks.Schedule("report", year).RunTick(t.Context(), tick, 0, func(context.Context) error { return errors.New("no paper") })
+
+	s.prints("jobs --needs-attention invoice:", 0, `\ANAME.*\n(invoice:\d*0 +failing .*\n){10}\z`)
+	s.prints("job --pause --reason dispute invoice:7", 0)
+	s.prints("jobs --pause --reason upgrade invoice:", 0, `^invoice:99 +paused$`, `changed 99 of 100 jobs .*paused already`)
+	s.prints("jobs --rerun invoice:", 0, `changed 0 of 100 jobs .*are paused`)
+	s.prints("jobs --resume --reason upgrade invoice:", 0, `^invoice:99 +resumed from: upgrade$`, `changed 99 of 100`)
+	s.prints("job invoice:7", 0, `^  reason: +dispute$`)
+	s.prints("jobs --resume", 0, `^invoice:7 +resumed from: dispute$`, `changed 1 of 101`)
+	for range 2 {
+		s.prints("jobs --rerun invoice:", 0, `^invoice:90 +requested a rerun of the tick`, `changed 10 of 100`)
+	}
+	if first, second := callAll(false), callAll(false); first != 10 || second != 0 {
+		t.Errorf("%s%d and then %d jobs were rerun, want 10 and 0", testkit.ViolationIf(first+second > 10), first, second)
+	}
+	s.prints("jobs --needs-attention", 0, `\ANAME.*\nreport +failing .*\n\z`)
+
+	s.prints("jobs --resume other:", 1, `no jobs that begin with`)
+	s.start("jobs", "--resume", "").wantCode(64)
+	for _, flags := range []string{"--pause", "--reason x", "--resume --reason=", "--rerun --json", "--rerun --needs-attention"} {
+		s.prints("jobs invoice: "+flags, 64)
+	}
+	server.Kill()
+	s.prints("jobs --pause --reason upgrade", 69)
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/internal/client/history"
 	"github.com/pawl-lock/pawl/internal/client/plan"
 )
 
@@ -17,7 +18,7 @@ type Job struct {
 	pawl.Job
 	Backend *Backend     // nil outside a Board
 	Latest  *pawl.JobRun // the last ended run of the latest tick that has one, or nil; Last may be of an older tick
-	Failing bool         // Latest has failed, or interruptions keep the job from succeeding
+	Failing bool         // the tick of Latest has failed, or interruptions keep the job from succeeding
 	Overdue string       // why the job is behind its plan, or ""
 	Slow    bool         // the run in progress may hang, but it is too early for an alert
 
@@ -52,8 +53,8 @@ const (
 const longRun = 6 * time.Hour
 
 // JudgeJob assesses a history that was read at the given time. A paused job is neither failing nor overdue.
-func JudgeJob(history pawl.Job, read time.Time) Job {
-	j := Job{Job: history, read: read}
+func JudgeJob(job pawl.Job, read time.Time) Job {
+	j := Job{Job: job, read: read}
 	runs := j.endedRuns()
 	if len(runs) > 0 {
 		j.Latest = &runs[0]
@@ -63,18 +64,24 @@ func JudgeJob(history pawl.Job, read time.Time) Job {
 	}
 	interrupted := j.Latest != nil && j.Latest.Outcome == "interrupted"
 	switch {
+	case j.Latest == nil:
+	case interrupted && j.Running == nil && j.Rerunnable != nil && j.hasFailed(j.Latest.Tick):
+		j.Failing = true
+		j.whyFailing = "its run was interrupted, and no node takes it over"
 	case interrupted:
 		j.whyFailing = judgeInterruptions(runs)
 		j.Failing = j.whyFailing != ""
-		if j.Failing && !slices.ContainsFunc(runs, func(r pawl.JobRun) bool { return IsFailure(&r) }) {
-			j.LastFailure = j.Latest // A failing job must not show that it has none.
-		}
-	case j.Latest != nil && IsFailure(j.Latest):
+	case j.continues(runs):
+	case IsFailure(j.Latest):
 		j.Failing = true
 		if !j.Last.Tick.Equal(j.Latest.Tick) {
 			j.whyFailing = "the latest tick has not succeeded, and the last run was for an older one"
 		}
 	}
+	if j.Failing && interrupted && !slices.ContainsFunc(runs, func(r pawl.JobRun) bool { return IsFailure(&r) }) {
+		j.LastFailure = j.Latest // A failing job must not show that it has none.
+	}
+
 	late := !j.Next.IsZero() && read.Sub(j.Next.Add(j.Jitter)) > overdueAfter
 	switch {
 	case j.Running != nil:
@@ -87,10 +94,42 @@ func JudgeJob(history pawl.Job, read time.Time) Job {
 		}
 	case late:
 		j.Overdue = "no node has started the tick that is due"
-	case interrupted && read.Sub(endOf(j.Latest).Add(j.Jitter)) > overdueAfter:
+	case interrupted && !j.Failing && read.Sub(endOf(j.Latest).Add(j.Jitter)) > overdueAfter:
 		j.Overdue = "no node has taken over the interrupted run"
 	}
 	return j
+}
+
+// continues reports whether a takeover or a retry of the latest run is in progress or is about to start, so that its tick
+// has not failed yet. That does not clear a job whose previous tick has failed.
+func (j *Job) continues(runs []pawl.JobRun) bool {
+	latest := &runs[0]
+	previous := slices.IndexFunc(runs, func(r pawl.JobRun) bool { return !r.Tick.Equal(latest.Tick) })
+	switch {
+	case previous >= 0 && IsFailure(&runs[previous]):
+		return false
+	case j.Running != nil && j.Running.Tick.Equal(latest.Tick):
+		return !j.Running.RerunRequested
+	case j.External, latest.NextAttempt.IsZero(): // No process may be waiting.
+		return false
+	}
+	return j.read.Sub(latest.NextAttempt) <= overdueAfter
+}
+
+// hasFailed reports whether the job shows tick as failed.
+func (j *Job) hasFailed(tick time.Time) bool {
+	run, ok := j.RerunnableTick(tick)
+	return ok && run.Outcome == "failed"
+}
+
+// RerunnableTick returns the entry of tick in RerunnableTicks.
+func (j *Job) RerunnableTick(tick time.Time) (_ pawl.JobRun, ok bool) {
+	for _, r := range j.RerunnableTicks() {
+		if r.Tick.Equal(tick) {
+			return r, true
+		}
+	}
+	return pawl.JobRun{}, false
 }
 
 // endedRuns returns the recent runs, the latest tick first, and within a tick the last run first. It leaves out a tick
@@ -157,6 +196,22 @@ func IsFailure(r *pawl.JobRun) bool {
 // Troubled reports whether the job needs attention.
 func (j *Job) Troubled() bool { return j.Failing || j.Overdue != "" }
 
+// NeedsAttention reports whether the job is Troubled or paused, or has a tick that has ended without a success.
+func (j *Job) NeedsAttention() bool { return j.Troubled() || j.Pause != nil || j.OpenTicks() > 0 }
+
+// OpenTicks returns how many ticks have failed or were skipped, and can be rerun. It leaves out a tick that is older than
+// the job, and one that a node is going to take over or retry.
+func (j *Job) OpenTicks() int {
+	n := 0
+	for _, r := range j.RerunnableTicks() {
+		isEnded := r.NextAttempt.IsZero() || j.Troubled()
+		if isEnded && r.Outcome != "succeeded" && r.Error != history.Undeployed.String() {
+			n++
+		}
+	}
+	return n
+}
+
 // State sums the job up in one word. A job that is both overdue and failing is overdue, since its next tick will not
 // fix that.
 func (j *Job) State() string {
@@ -171,7 +226,9 @@ func (j *Job) State() string {
 		return "running"
 	case j.Latest == nil:
 		return "new"
-	case j.Latest.Outcome == "interrupted":
+	case j.Latest.Outcome == "failed":
+		return "retrying"
+	case j.Latest.Outcome != "succeeded":
 		return "interrupted"
 	case j.Next.IsZero():
 		return "ended"
@@ -188,41 +245,46 @@ func (j *Job) Explanation() string {
 	return why
 }
 
-// RerunStatus says that a rerun is possible or requested, or returns "".
+// RerunStatus says that a rerun of the latest tick is possible or requested, or returns "".
 func (j *Job) RerunStatus() string {
 	switch {
-	case j.RerunRequested:
-		return "requested: " + j.RerunTiming()
+	case j.RerunRequested && j.Rerunnable == nil:
+		return "requested: it waits for the end of the pause"
 	case j.Rerunnable == nil:
 		return ""
+	case j.RerunRequested:
+		return "requested: " + j.RerunTiming(*j.Rerunnable)
 	case j.External:
-		return "possible: " + j.RerunTiming()
+		return "possible: " + j.RerunTiming(*j.Rerunnable)
 	}
-	return "possible until the next tick"
+	return "possible"
 }
 
-// RerunTiming says when a requested rerun starts.
-func (j *Job) RerunTiming() string {
-	if j.External {
-		return "no process waits for this job, so a rerun needs a call of its command before the next tick"
+// RerunTiming says when a requested rerun of a rerunnable tick starts.
+func (j *Job) RerunTiming(run pawl.JobRun) string {
+	switch {
+	case j.External:
+		return "no process waits for this job, so a rerun needs another call of its command between two ticks"
+	case j.Next.IsZero():
+		return "its plan has ended, so a rerun needs the start of a node"
+	case run.Abandoned: // A node that hangs starts nothing.
+		return "it needs another node, or a restart of the one that hangs"
+	case j.Rerunnable != nil && j.Rerunnable.Tick.Equal(run.Tick):
+		return "a node starts it within about half a minute"
+	case run.Outcome == "succeeded", run.Error == history.Undeployed.String():
+		return "a node starts it within an hour, or at once if you restart one"
 	}
-	if j.Rerunnable != nil && j.Rerunnable.Abandoned { // A node that hangs starts nothing.
-		return "it needs another node, or a restart of the one that hangs, before the next tick"
-	}
-	return "a node starts it within about half a minute, unless the next tick comes first"
+	return "a node starts it within about half a minute if it is one of the last three ticks, and otherwise within an hour"
 }
 
-// RerunWarning says why a rerun may overlap the run that it repeats, or returns "".
-func (j *Job) RerunWarning() string {
-	if j.Rerunnable == nil {
-		return ""
-	}
-	for _, r := range append(j.Recent(), *j.Rerunnable) {
+// RerunWarning says why the rerun of a rerunnable tick may overlap an earlier run, or returns "".
+func (j *Job) RerunWarning(run pawl.JobRun) string {
+	for _, r := range append(j.Recent(), run) {
 		// A later attempt may have failed beside the hung one, or the tick was skipped because of it.
-		isRelated := r.Tick.Equal(j.Rerunnable.Tick) || j.Last != nil && r.Tick.Equal(j.Last.Tick)
+		isRelated := r.Tick.Equal(run.Tick) || j.Last != nil && r.Tick.Equal(j.Last.Tick)
 		if isRelated && (r.Abandoned || r.Outcome == "died") {
-			return "the earlier run may still execute, and would overlap the rerun. Make sure that " + r.Node +
-				" has stopped"
+			return "the earlier run may still execute, and would overlap the rerun. Make sure that " +
+				cmp.Or(r.Node, "its node") + " has stopped"
 		}
 	}
 	return ""
@@ -234,6 +296,21 @@ func RunDetails(r *pawl.JobRun) string {
 		return fmt.Sprintf("%d ticks up to this one: %s", r.Skipped, r.Error)
 	}
 	return r.Error
+}
+
+// TickDetails says what follows a rerunnable tick, or why it can be rerun.
+func TickDetails(r *pawl.JobRun) string {
+	switch {
+	case r.RerunRequested:
+		return "a rerun is requested"
+	case r.Outcome == "succeeded":
+		return "its record was deleted"
+	case r.NextAttempt.IsZero():
+		return r.Error
+	case r.Outcome == "failed":
+		return "it waits for a retry: " + r.Error
+	}
+	return "it waits for a takeover"
 }
 
 // sortJobs puts the troubled jobs first and the slow or paused ones next, and sorts each part by name.

@@ -12,6 +12,7 @@ func TestJobState(t *testing.T) {
 	run := func(outcome string, ago, took time.Duration) *pawl.JobRun {
 		return &pawl.JobRun{Outcome: outcome, Started: now.Add(-ago), Duration: took}
 	}
+	followed := func(r *pawl.JobRun, in time.Duration) *pawl.JobRun { r.NextAttempt = now.Add(in); return r }
 	const m, h = time.Minute, time.Hour
 	soon, late := now.Add(h), now.Add(-11*m)
 	success := run("succeeded", 24*h, m)
@@ -30,7 +31,13 @@ func TestJobState(t *testing.T) {
 		"panicked":                {pawl.Job{Last: run("panicked", h, m), Next: soon}, "failing"},
 		"lost":                    {pawl.Job{Last: run("lost", h, m), Next: soon}, "failing"},
 		"outcome of a later pawl": {pawl.Job{Last: run("other", h, m), Next: soon}, "failing"},
-		"died, and is retried":    {pawl.Job{Last: run("died", h, 0), Running: run("running", m, 0), Next: soon}, "failing"},
+		"died, and is retried":    {pawl.Job{Last: run("died", h, 0), Running: run("running", m, 0), Next: soon}, "running"},
+		"died, and is rerun":      {pawl.Job{Last: run("died", h, 0), Running: &pawl.JobRun{Started: now, RerunRequested: true}, Next: soon}, "failing"},
+		"awaits a takeover":       {pawl.Job{Last: followed(run("died", m, 0), -m), Next: soon}, "interrupted"},
+		"awaits a call":           {pawl.Job{Last: followed(run("died", m, 0), -m), Next: soon, External: true}, "failing"},
+		"takeover is late":        {pawl.Job{Last: followed(run("died", h, 0), -h), Next: soon}, "failing"},
+		"awaits a retry":          {pawl.Job{Last: followed(run("failed", h, m), m), Next: soon}, "retrying"},
+		"retry is late":           {pawl.Job{Last: followed(run("failed", h, m), -11*m), Next: soon}, "failing"},
 		"failed, and no node":     {pawl.Job{Last: run("failed", h, m), Next: late}, "overdue"},
 		"interrupted":             {pawl.Job{Last: run("interrupted", h, 55*m), Next: soon}, "interrupted"},
 		"not taken over":          {pawl.Job{Last: run("interrupted", h, m), Next: soon}, "overdue"},

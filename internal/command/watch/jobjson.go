@@ -26,6 +26,8 @@ type JobJSON struct {
 	Expression     string     `json:"expression,omitempty"`
 	Zone           string     `json:"zone,omitempty"`
 	External       bool       `json:"external"`
+
+	RerunnableTicks []*runJSON `json:"rerunnable_ticks"`
 }
 
 type pauseJSON struct {
@@ -44,6 +46,9 @@ type runJSON struct {
 	Error     string    `json:"error,omitempty"`
 	Skipped   int       `json:"skipped,omitempty"`
 	Abandoned bool      `json:"abandoned,omitempty"`
+
+	NextAttempt    time.Time `json:"next_attempt,omitzero"`
+	RerunRequested bool      `json:"rerun_requested,omitempty"`
 }
 
 // JSON returns the job in the form that is encoded.
@@ -54,6 +59,10 @@ func (j *Job) JSON() JobJSON {
 		RerunRequested: j.RerunRequested, External: j.External, Expression: j.Expression, Zone: j.Zone}
 	for _, r := range j.Recent() {
 		out.Recent = append(out.Recent, runJSONOf(&r))
+	}
+	out.RerunnableTicks = []*runJSON{}
+	for _, r := range j.RerunnableTicks() {
+		out.RerunnableTicks = append(out.RerunnableTicks, runJSONOf(&r))
 	}
 	if p := j.Pause; p != nil {
 		out.Pause = &pauseJSON{By: p.By, Reason: p.Reason, Since: p.Since}
@@ -72,5 +81,6 @@ func runJSONOf(r *pawl.JobRun) *runJSON {
 		return nil
 	}
 	return &runJSON{Tick: r.Tick, Started: r.Started, Duration: r.Duration.Seconds(), Node: r.Node, Attempt: r.Attempt,
-		Outcome: r.Outcome, Error: r.Error, Skipped: r.Skipped, Abandoned: r.Abandoned}
+		Outcome: r.Outcome, Error: r.Error, Skipped: r.Skipped, Abandoned: r.Abandoned, NextAttempt: r.NextAttempt,
+		RerunRequested: r.RerunRequested}
 }

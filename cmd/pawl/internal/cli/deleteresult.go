@@ -32,7 +32,7 @@ of that unless you pass --id.
 
 A schedule keeps its ticks as results, named JOB@TIME. Deleting one needs --tick,
 because a node may then run that tick again. It starts no run: to repeat a tick,
-use 'pawl job --rerun'.
+then use 'pawl job --rerun --tick'.
 
 Exit code 0: deleted; 1: NAME has no result or another one, or you said no.`,
 		Example: `  pawl delete-result charge:42
@@ -85,8 +85,9 @@ Exit code 0: deleted; 1: NAME has no result or another one, or you said no.`,
 			}
 			g.log.detail("%q: result deleted", name)
 			if job, isTick := watch.JobOfTick(name); isTick {
-				g.log.note("%q: the record is deleted, but that starts no run. To repeat the latest tick if it has "+
-					"failed or was skipped: pawl job %s --rerun %s", name, r.target.flags(), nameOperand(job))
+				_, tick, _ := plan.CutTick(name)
+				g.log.note("%q: the record is deleted, but that starts no run. To repeat the tick: "+
+					"pawl job %s --rerun --tick %s %s", name, r.target.flags(), plan.Format(tick), nameOperand(job))
 			}
 			return nil
 		},

@@ -18,10 +18,8 @@ import (
 
 // jobFlags are the flags of pawl job.
 type jobFlags struct {
-	asJSON, remove, rerun, pause, resume bool
-
-	reason  string
-	attempt int
+	actionFlags
+	asJSON, remove bool
 }
 
 func newJob(g *globals) *cobra.Command {
@@ -30,16 +28,16 @@ func newJob(g *globals) *cobra.Command {
 		Use:   "job NAME",
 		Short: "Show, rerun, pause or resume a scheduled job",
 		Long: `Show the job NAME: its schedule and time zone, its state, its last success and
-failure, its last ten runs, and skipped ticks. Exit code 1: it has no history;
-2: it is failing or overdue.
+failure, its last ten runs, and the ticks that can be rerun. Exit code 1: it has
+no history; 2: it is failing or overdue.
 
---rerun repeats the latest tick if it has failed or was skipped. One node runs it
-within about half a minute; the request lapses at the next tick. A job of
-'pawl run --schedule' needs a call of its command before then. If the earlier run
-may still execute, pawl asks for confirmation; a script passes --attempt.
+--rerun repeats the latest tick if it has failed or was skipped, or the one that
+--tick names. One node runs it when no tick is due. A job of 'pawl run --schedule'
+needs another call of its command. If the earlier run may still execute, pawl asks
+for confirmation; a script passes --attempt.
 
 --pause skips every tick until --resume, also after a deployment. It interrupts
-no run, and the skipped ticks are not made up for.
+no run. One that stops meanwhile is taken over after the pause.
 
 --delete removes the history and the pause of a job that was retired, and so ends
 its alerts. No tick runs again because of that. It also resets the job's time
@@ -48,6 +46,7 @@ zone: the next machine that calls the job sets it.
 These exit with 1 if the job has no history, or its state does not allow them.`,
 		Example: `  pawl job report
   pawl job --rerun report
+  pawl job --rerun --tick 2030-01-31T03:00:00Z report
   pawl job --pause --reason 'database upgrade' report`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: g.completeJob,
@@ -55,28 +54,21 @@ These exit with 1 if the job has no history, or its state does not allow them.`,
 	}
 	f := c.Flags()
 	f.BoolVar(&o.asJSON, "json", false, "print a JSON object")
-	f.BoolVar(&o.rerun, "rerun", false, "run the latest tick again")
-	f.IntVar(&o.attempt, "attempt", 0, "rerun only if attempt `N` is the last one, without asking")
-	f.BoolVar(&o.pause, "pause", false, "skip all ticks until --resume")
-	f.StringVar(&o.reason, "reason", "", "why the job is paused; this `TEXT` is shown with your name")
-	f.BoolVar(&o.resume, "resume", false, "end a pause")
+	o.add(f)
 	f.BoolVar(&o.remove, "delete", false, "delete the history, the pause and the recorded time zone")
 	c.MarkFlagsMutuallyExclusive("json", "rerun", "pause", "resume", "delete")
 	return c
 }
 
 func (o *jobFlags) check(c *cobra.Command, g *globals, name string) error {
-	switch {
-	case name == "":
+	if name == "" {
 		return usage("the job's NAME is empty (is a variable unset?)")
-	case o.pause && strings.TrimSpace(o.reason) == "":
-		return usage("--pause needs --reason TEXT, which tells others why the job does not run")
-	case !o.pause && c.Flags().Changed("reason"):
+	}
+	if !o.pause && c.Flags().Changed("reason") {
 		return usage("--reason applies only to --pause")
-	case !o.rerun && c.Flags().Changed("attempt"):
-		return usage("--attempt applies only to --rerun")
-	case o.attempt < 0:
-		return usage("--attempt must be the number of the failed attempt, or 0 for a skipped tick")
+	}
+	if err := o.parse(c.Flags()); err != nil {
+		return err
 	}
 	return g.checkKey("NAME", name)
 }
@@ -109,9 +101,9 @@ func (o *jobFlags) execute(c *cobra.Command, g *globals, name string) error {
 	action := jobAction{g: g, locks: locks, r: r, job: j}
 	switch {
 	case o.rerun:
-		return action.rerun(c, o.attempt)
+		return action.rerun(c, &o.actionFlags)
 	case o.pause:
-		return action.pause(ctx, strings.TrimSpace(o.reason))
+		return action.pause(ctx, o.reason)
 	case o.resume:
 		return action.resume(ctx)
 	case o.asJSON:
@@ -141,7 +133,7 @@ func printJob(w io.Writer, j watch.Job, where string) error {
 			line(title, "none")
 			return
 		}
-		line(title, "tick "+r.Tick.Local().Format(time.RFC3339Nano)+fmt.Sprint(", attempt ", r.Attempt))
+		line(title, "tick "+localTick(r.Tick)+fmt.Sprint(", attempt ", r.Attempt))
 		if r != j.Running {
 			line("  outcome", r.Outcome)
 		}
@@ -194,9 +186,24 @@ func printJob(w io.Writer, j watch.Job, where string) error {
 		b.WriteString("\n")
 		console.Table(&b, recentRows(recent)) // a Builder never fails
 	}
+	if ticks := j.RerunnableTicks(); len(ticks) > 0 {
+		b.WriteString("\nThese ticks can be run again with --rerun --tick:\n")
+		console.Table(&b, rerunnableRows(ticks))
+	}
 	_, err := io.WriteString(w, b.String())
 	return err
 }
+
+func rerunnableRows(ticks []pawl.JobRun) [][]string {
+	rows := [][]string{{"TICK", "OUTCOME", "ATTEMPT", "DETAILS"}}
+	for _, r := range ticks {
+		rows = append(rows, []string{localTick(r.Tick), field(r.Outcome), fmt.Sprint(r.Attempt),
+			console.Escape(watch.TickDetails(&r))})
+	}
+	return rows
+}
+
+func localTick(tick time.Time) string { return tick.Local().Format(time.RFC3339Nano) }
 
 // recentRows returns the table of a job's recent runs and skipped ticks.
 func recentRows(recent []pawl.JobRun) [][]string {
@@ -209,7 +216,7 @@ func recentRows(recent []pawl.JobRun) [][]string {
 		if r.Duration > 0 {
 			took = console.Short(r.Duration)
 		}
-		rows = append(rows, []string{r.Tick.Local().Format(time.RFC3339Nano), field(r.Outcome), attempt, took, node,
+		rows = append(rows, []string{localTick(r.Tick), field(r.Outcome), attempt, took, node,
 			console.Escape(watch.RunDetails(&r))})
 	}
 	return rows

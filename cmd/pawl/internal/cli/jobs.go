@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"slices"
 	"strings"
@@ -19,30 +20,53 @@ import (
 )
 
 func newJobs(g *globals) *cobra.Command {
-	var asJSON bool
+	var asJSON, attentionOnly bool
+	var actions actionFlags
 	c := &cobra.Command{
 		Use:   "jobs [PREFIX]",
-		Short: "List the scheduled jobs, and when each last succeeded",
+		Short: "List the scheduled jobs, or rerun, pause or resume many",
 		Long: `List the jobs whose name begins with PREFIX, sorted by name. A job is a Schedule
-of a Go program, or a 'pawl run --schedule'. 'pawl job NAME' shows the details.`,
+of a Go program, or a 'pawl run --schedule'. 'pawl job NAME' shows the details.
+
+--rerun, --pause and --resume apply to all those jobs, as in 'pawl job', and
+print a line for each that they change. --rerun leaves out the runs that a node
+is going to take over or retry. --pause keeps the reason of an earlier pause, and
+--resume with --reason ends only the pauses that have that reason.
+
+They can be repeated after an error. Exit code 1: no job begins with PREFIX.`,
+		Example: `  pawl jobs --needs-attention
+  pawl jobs --rerun invoice:
+  pawl jobs --pause --reason 'database upgrade' invoice:
+  pawl jobs --resume --reason 'database upgrade' invoice:`,
 		Args:              cobra.MaximumNArgs(1),
 		ValidArgsFunction: g.completeJob,
 		RunE: func(c *cobra.Command, args []string) error {
 			prefix := strings.Join(args, "")
-			if err := g.checkKey("PREFIX", prefix); err != nil {
+			if err := cmp.Or(g.checkKey("PREFIX", prefix), actions.parseForMany(c.Flags(), args)); err != nil {
 				return err
 			}
 			jobs, failure := g.readJobs(c.Context(), prefix)
 			if failure != nil && len(jobs) == 0 {
 				return failure
 			}
-			if asJSON {
+			if attentionOnly {
+				jobs = slices.DeleteFunc(jobs, func(j watch.Job) bool { return !j.NeedsAttention() })
+			}
+			switch {
+			case actions.rerun || actions.pause || actions.resume:
+				return cmp.Or(actions.applyToAll(c, g, jobs), failure)
+			case asJSON:
 				return cmp.Or(printJobsJSON(c.OutOrStdout(), jobs), failure)
 			}
 			return cmp.Or(printJobs(c.OutOrStdout(), jobs), failure)
 		},
 	}
 	c.Flags().BoolVar(&asJSON, "json", false, "print a JSON array")
+	c.Flags().BoolVar(&attentionOnly, "needs-attention", false,
+		"list only the jobs that are failing, overdue or paused, or have\nfailed or skipped ticks to rerun")
+	actions.add(c.Flags())
+	c.MarkFlagsMutuallyExclusive("json", "rerun", "pause", "resume")
+	c.MarkFlagsMutuallyExclusive("needs-attention", "rerun", "pause", "resume")
 	return c
 }
 
@@ -94,7 +118,7 @@ func printJobs(w io.Writer, jobs []watch.Job) error {
 	if len(jobs) == 0 {
 		return nil
 	}
-	rows := [][]string{{"NAME", "STATE", "LAST SUCCESS", "LAST RUN", "TOOK", "RUNNING", "NEXT TICK"}}
+	rows := [][]string{{"NAME", "STATE", "LAST SUCCESS", "LAST RUN", "TOOK", "RUNNING", "NEXT TICK", "TO RERUN"}}
 	for _, j := range jobs {
 		success, last, took, running, next := "never", "-", "-", "-", "-"
 		if r := j.LastSuccess; r != nil {
@@ -112,7 +136,11 @@ func printJobs(w io.Writer, jobs []watch.Job) error {
 		if !j.Next.IsZero() {
 			next = relativeTime(j.Next)
 		}
-		rows = append(rows, []string{field(j.Name), j.State(), success, last, took, running, next})
+		toRerun := "-"
+		if n := j.OpenTicks(); n > 0 {
+			toRerun = fmt.Sprint(n)
+		}
+		rows = append(rows, []string{field(j.Name), j.State(), success, last, took, running, next, toRerun})
 	}
 	return console.Table(w, rows)
 }

@@ -46,6 +46,8 @@ Exit code 0: done; 1: it is not in use, so its next user sets the number.`,
 			case err != nil:
 				return t.failure(err)
 			}
+			g.log.note("%q has the limit %d until it is unused for a moment. Its next user then sets the limit, so "+
+				"change it in the programs too", args[0], n)
 			return nil
 		},
 	}
