@@ -51,6 +51,7 @@ var roles = map[string]func(*worker) error{
 	"cron":     cronProcess,
 	"wrapped":  wrappedProcess,
 	"guards":   guardsProcess,
+	"invoices": invoicesProcess,
 }
 
 // worker is a process from inside: it is told what to do by lines, and says by lines what it has done.
