@@ -21,15 +21,9 @@ func InvoiceTenants(ctx context.Context, locks *pawl.Client, plan pawl.Plan,
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
 
-	// MaxHold is on the permit and not on the job, so the wait for a permit does not count.
-	permits := locks.With(pawl.Options{MaxHold: time.Hour}).Semaphore("invoice-runs", 5)
 	errRemoved := errors.New("the tenant was removed")
 	run := func(ctx context.Context, tenant string) {
-		// A crash uses an attempt of every run on that node, also of those that wait for a permit.
-		job := locks.ScheduleOn("invoice:"+tenant, plan).With(pawl.ScheduleOptions{Attempts: 10, Retries: 3})
-		err := job.Run(ctx, func(ctx context.Context) error {
-			return permits.Do(ctx, func(ctx context.Context) error { return invoice(ctx, tenant) })
-		})
+		err := invoiceTenant(ctx, locks, plan, tenant, invoice)
 		if !errors.Is(err, errRemoved) {
 			fail(err)
 			return
@@ -66,6 +60,18 @@ func InvoiceTenants(ctx context.Context, locks *pawl.Client, plan pawl.Plan,
 		}
 	}
 	return context.Cause(ctx)
+}
+
+func invoiceTenant(ctx context.Context, locks *pawl.Client, plan pawl.Plan, tenant string,
+	invoice func(ctx context.Context, tenant string) error) error {
+	// MaxHold is on the permit and not on the job, so the wait for a permit does not count.
+	permits := locks.With(pawl.Options{MaxHold: time.Hour}).Semaphore("invoice-runs", 5)
+
+	// A crash uses an attempt of every run on that node, also of those that wait for a permit.
+	job := locks.ScheduleOn("invoice:"+tenant, plan).With(pawl.ScheduleOptions{Attempts: 10, Retries: 3})
+	return job.Run(ctx, func(ctx context.Context) error {
+		return permits.Do(ctx, func(ctx context.Context) error { return invoice(ctx, tenant) })
+	})
 }
 
 // SwitchTenant switches the job of a tenant off or on. It leaves the pause of an operator as it is.

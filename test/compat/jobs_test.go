@@ -3,6 +3,8 @@ package compat
 import (
 	"strings"
 	"time"
+
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 const day = 24 * time.Hour
@@ -65,4 +67,27 @@ func zoneIsShared(p pair) {
 	p.wantCall(p.second, in(9, 0), "ran", "the next tick")
 	p.wantCall(p.first, in(2, 0), otherZone, "a tick of another zone")
 	p.wantCall(p.first, in(9, 0), "succeeded", "a tick that has succeeded")
+}
+
+// rerunIsShared checks that one request gives one run, whichever version makes it and whichever serves it.
+func rerunIsShared(p pair) {
+	call := request{Op: "run-tick", Name: p.name}
+	wantRuns := func(want int, situation string) {
+		p.Helper()
+		runs := 0
+		for _, from := range []*peer{p.second, p.first, p.second} {
+			if from.do(call).Ran {
+				runs++
+			}
+		}
+		if runs != want {
+			p.Fatalf("%s%s: %d runs, want %d", testkit.ViolationIf(runs > want), situation, runs, want)
+		}
+	}
+
+	wantRuns(2, "a tick and its retry")
+	for i, operator := range []*peer{p.first, p.second} {
+		operator.do(request{Op: "rerun", Name: p.name, Token: int64(2 + i)})
+		wantRuns(1, "a request of the "+operator.label+" process")
+	}
 }

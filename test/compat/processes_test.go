@@ -60,6 +60,7 @@ var scenarios = []scenario{
 	{"cron", []string{"cron"}, tickIsDone("cron")},
 	{"history", []string{"cron", "histories"}, historyIsShared},
 	{"job-calls", []string{"histories", "calls"}, callsShareTicks},
+	{"job-reruns", []string{"histories", "calls"}, rerunIsShared},
 	{"job-zone", []string{"histories", "calls"}, zoneIsShared},
 	{"idempotency", []string{"once", "idempotency"}, responseIsReplayed},
 	{"idempotency-failure", []string{"once", "idempotency"}, recordedFailureIsNotRepeated},

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/client/history"
 	"github.com/pawl-lock/pawl/internal/client/plan"
 )
@@ -318,4 +319,38 @@ func TestLongestJobNameCanBeRerun(t *testing.T) {
 			want(t, "invalid", errors.Is(err, pawl.ErrInvalid), true)
 		}
 	})
+}
+
+// These are the steps of "After a restore" in docs/backends.md.
+func TestPauseAfterARestoreRepeatsNoTick(t *testing.T) {
+	for _, p := range []pawl.Plan{nil, everyHour} {
+		withFleet(t, func(t *testing.T, f *fleet) {
+			ctx, n := t.Context(), f.startOn(p, succeed)
+			results := func() (all []driver.Result) {
+				for r, err := range f.backend.ListResults(ctx, "") {
+					wantIs(t, err, nil)
+					all = append(all, r)
+				}
+				return all
+			}
+			f.until("90m")
+			backup := results()
+			f.until("210m")
+			n.shutDown()
+			for _, r := range results() {
+				wantIs(t, f.backend.DeleteResult(ctx, r), nil)
+			}
+			for _, r := range backup {
+				wantIs(t, f.backend.PutResult(ctx, r.Name, r.Value, r.Remaining), nil)
+			}
+
+			f.pause()
+			fn, calls := counted(succeed)
+			f.startOn(p, fn)
+			f.resume()
+			f.until("220m")
+			wantCalls(t, calls, 0)
+			f.wantRerunnable("3#0 skipped, 2#0 skipped")
+		})
+	}
 }

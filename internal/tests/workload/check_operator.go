@@ -18,7 +18,7 @@ func (a *analysis) requestOf(c *Call) (_ claim, ok bool) {
 	return claim{c.Job.Rerunnable.Tick.Sub(a.Start), c.Job.Rerunnable.Attempt + 1}, true
 }
 
-// checkReruns: a tick is rerun only on request or as an allowed retry, and only until the next tick.
+// checkReruns: a tick is rerun only on request, or as an allowed retry until the next tick.
 func checkReruns(a *analysis) {
 	for _, r := range a.Runs {
 		if r.Rerun == 0 {
@@ -34,8 +34,8 @@ func checkReruns(a *analysis) {
 		switch {
 		case !requested && !retried:
 			a.failf("%v reruns the tick %v unasked", r.Job.Call, r.Due)
-		case r.Job.Granted > r.Due+a.Program.Period.Std()+historyLimit+a.Traits.Slack:
-			a.failf("%v reruns the tick %v after the next one", r.Job.Call, r.Due)
+		case !requested && r.Job.Granted > r.Due+a.Program.Period.Std()+historyLimit+a.Traits.Slack:
+			a.failf("%v retries the tick %v after the next one", r.Job.Call, r.Due)
 		}
 	}
 }
