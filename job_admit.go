@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -125,7 +126,7 @@ func (t *Turn) blocked(ctx context.Context, c *due.Claim) due.Decision {
 // would take it for an earlier run, and might skip the tick.
 func (t *Turn) rollBack(d due.Decision) {
 	if d.Record {
-		t.end(byAbort, t.record)
+		t.end(byAbort, asSkipped(t.record))
 		return
 	}
 	if t.mutexLease == nil {
@@ -153,11 +154,27 @@ func (s *Schedule) entry(suffix string) *target {
 
 // rerunEntry returns the Once of the rerun that begins with the given attempt.
 func (s *Schedule) rerunEntry(tick time.Time, attempt int) *target {
-	return s.entry(fmt.Sprintf("rerun-%d@%s", attempt, plan.Format(tick)))
+	return s.entry(rerunSuffix(tick, attempt))
+}
+
+func rerunSuffix(tick time.Time, attempt int) string {
+	return fmt.Sprintf("rerun-%d@%s", attempt, plan.Format(tick))
 }
 
 // tickResult is the result that is recorded for a tick, given the next one.
 func tickResult(next time.Time) []byte { return []byte(`"` + plan.Format(next) + `"`) }
+
+// skipMark ends the record of a tick that was not run. It is white space, so the record is still the JSON of a time.
+const skipMark = ' '
+
+// asSkipped returns the record of a tick with the skipMark.
+func asSkipped(record *storedResult) *storedResult {
+	skipped := *record
+	if record.value != nil { // Otherwise the tick is a mutex.
+		skipped.value = append(slices.Clone(record.value), skipMark)
+	}
+	return &skipped
+}
 
 // claim acquires the Once of the tick or rerun of c, and sets c.Inherited. It returns a Turn without the job's mutex, or
 // driver.ErrDone if that Once is recorded.
@@ -186,7 +203,7 @@ func (s *Schedule) claim(ctx context.Context, c *due.Claim) (*Turn, error) {
 
 	if c.Rerun > 0 {
 		if err == nil { // A tick that no node has seen needs a record, or it could still be run beside its rerun.
-			err = tick.end(byAbort, record)
+			err = tick.end(byAbort, asSkipped(record))
 		}
 		if err == nil || errors.Is(err, driver.ErrDone) {
 			tick, err = s.rerunEntry(c.Tick, c.Rerun).acquire(ctx, modeTry)

@@ -1,6 +1,7 @@
 package pawl
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -18,8 +19,8 @@ import (
 // unless its record was deleted with [Client.DeleteResult].
 //
 // One node in [Schedule.Run] starts the rerun with the same [Tick], when no tick is due and the job's mutex is free. For
-// the last three ticks that takes about half a minute. For an older tick, a deleted record and a new job it takes until
-// the job's next run, the start of a node, or at most an hour. A call of [Schedule.RunTick] for that tick starts it too.
+// [Job.Rerunnable] that takes about half a minute. For another tick it takes until the job's next run or the start of a
+// node, and at most an hour. A call of [Schedule.RunTick] for that tick starts it too.
 // If the failed run is [JobRun.Abandoned] or has died, it may still be executing, and the rerun may overlap it.
 //
 // RerunJob returns [ErrNotHeld] if the job has no history, [ErrInvalid] with the reason if that attempt cannot be rerun,
@@ -44,16 +45,16 @@ func (c *Client) RerunJob(ctx context.Context, name string, tick time.Time, atte
 		return errNoJob(name)
 	}
 
-	reopen := false
-	if mayLackRecord(h, tick) {
-		_, err := store.result(ctx, store.ofTick(tick).name)
-		reopen = errors.Is(err, ErrNotHeld)
-		if err != nil && !reopen {
-			return o.wrap(err)
-		}
+	reopen, unreported, err := store.checkRecord(ctx, h, tick)
+	if err != nil {
+		return o.wrap(err)
+	}
+	if unreported {
+		return invalid("job %q cannot be rerun: a node has run the tick %s, but could not report that. %s", name,
+			plan.Format(tick), deleteFirst)
 	}
 	if reopen {
-		h.Reopen(tick)
+		h.Reopen(tick, 1)
 	}
 
 	request := history.Request{Tick: tick.UTC(), Attempt: attempt}
@@ -73,6 +74,25 @@ func (c *Client) RerunJob(ctx context.Context, name string, tick time.Time, atte
 	return o.wrap(store.putRequest(ctx, plan.RequestPrefix, request, retentionOf(h)))
 }
 
+const deleteFirst = "To run it again, first delete its record with 'pawl delete-result --tick' or DeleteResult"
+
+// checkRecord reads the record of tick where h may be wrong about it. missing means that the tick can be rerun although h
+// does not show that, and unreported that it was run although h shows it as skipped.
+func (s jobStore) checkRecord(ctx context.Context, h *history.History, tick time.Time) (missing, unreported bool, err error) {
+	last := h.LastKnown(tick)
+	presumedSkipped := last != nil && last.Outcome == history.Skipped &&
+		(last.Error == history.Missed.String() || last.Error == history.Edited.String())
+	if !presumedSkipped && !mayLackRecord(h, tick) {
+		return false, false, nil
+	}
+
+	record, err := s.result(ctx, s.ofTick(tick).name)
+	if errors.Is(err, ErrNotHeld) {
+		return !presumedSkipped, false, nil
+	}
+	return false, presumedSkipped && !bytes.HasSuffix(record.Value, []byte{skipMark}), err
+}
+
 // mayLackRecord reports whether tick can be rerun if it has no record, although h does not show it as open.
 func mayLackRecord(h *history.History, tick time.Time) bool {
 	last := h.LastKnown(tick)
@@ -89,7 +109,6 @@ func mayLackRecord(h *history.History, tick time.Time) bool {
 
 // refuseRerun says why request cannot be served, or returns "".
 func refuseRerun(e *history.Entries, request history.Request, now time.Time) string {
-	const deleteFirst = "To run it again, first delete its record with 'pawl delete-result --tick' or DeleteResult"
 	h, tick := &e.History, plan.Format(request.Tick)
 	last, open := h.LastKnown(request.Tick), h.IsOpen(request.Tick, now)
 	switch {
@@ -136,12 +155,32 @@ func (s jobStore) reopen(ctx context.Context, tick time.Time) error {
 			return err
 		}
 		h.Remember(nil, time.Now())
-		if h.Version == 0 || h.Caller == history.ByTry || time.Since(tick) >= h.Keep(tick) || !h.Reopen(tick) {
+		if h.Version == 0 || h.Caller == history.ByTry || time.Since(tick) >= h.Keep(tick) {
 			return nil
+		}
+		attempts := 1
+		if h.LastKnown(tick) == nil && !tick.Equal(h.Unrun()) {
+			attempts, err = s.recordedAttempts(ctx, tick)
+		}
+		if err != nil || !h.Reopen(tick, attempts) {
+			return err
 		}
 		if err := s.write(ctx, plan.HistoryPrefix, h.Version+otherStep, &h, retentionOf(&h)); err != nil {
 			return err
 		}
 	}
 	return fmt.Errorf("its history has no room for the tick %s, or keeps changing (%w)", plan.Format(tick), ErrUnavailable)
+}
+
+// recordedAttempts returns the last of the first attempts of tick that is recorded as a rerun, or 1. A history that has
+// lost its states does not show them.
+func (s jobStore) recordedAttempts(ctx context.Context, tick time.Time) (int, error) {
+	const searched = 10
+	for attempt := searched; attempt > 1; attempt-- {
+		_, err := s.result(ctx, s.name+"@"+rerunSuffix(tick, attempt))
+		if !errors.Is(err, ErrNotHeld) {
+			return attempt, err
+		}
+	}
+	return 1, nil
 }

@@ -3,6 +3,8 @@ package pawl
 import (
 	"sync"
 	"time"
+
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 )
 
 // This file has the warning that a client logs while the backend fails its jobs and elections. There may be thousands of
@@ -25,6 +27,9 @@ type outageLog struct {
 // called with core.mu held.
 func (c *Client) warnOfOutage(msg, name string, err error) {
 	l := &c.outages
+	if driverkit.Permanent(err) { // It may go on for months, and must not hide an outage.
+		l = &c.refusals
+	}
 	l.guard.Lock()
 	defer l.guard.Unlock()
 	if l.failing == nil {

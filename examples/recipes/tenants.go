@@ -24,13 +24,13 @@ func InvoiceTenants(ctx context.Context, locks *pawl.Client, plan pawl.Plan,
 	errRemoved := errors.New("the tenant was removed")
 	run := func(ctx context.Context, tenant string) {
 		err := invoiceTenant(ctx, locks, plan, tenant, invoice)
-		if !errors.Is(err, errRemoved) {
+		if errors.Is(err, errRemoved) {
+			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
+			defer cancel()
+			locks.DeleteJob(ctx, "invoice:"+tenant) // If this fails on every node, the job is overdue for a week.
+		} else if err != nil {
 			fail(err)
-			return
 		}
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
-		defer cancel()
-		locks.DeleteJob(ctx, "invoice:"+tenant) // If this fails on every node, the job is overdue for a week.
 	}
 
 	running := map[string]context.CancelCauseFunc{}

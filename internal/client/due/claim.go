@@ -191,6 +191,12 @@ func (r Rules) Attempt(next history.Run, h *history.History, lost *history.Run) 
 	if continues && (last.Final || last.Outcome == history.Succeeded) { // Only the record is missing.
 		return *last
 	}
+	if known := h.LastKnown(next.Tick); known != nil && next.Rerun == 0 {
+		next.After = known.After
+		if starts == 0 && known.Final || known.Rerun > 0 { // An attempt's number names a rerun, so it must not repeat.
+			next.After = known.Attempt
+		}
+	}
 	if next.SameClaim(lost) {
 		starts = max(starts, lost.Attempt-next.FirstAttempt()+1)
 	}

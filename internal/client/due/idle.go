@@ -1,11 +1,9 @@
 package due
 
 import (
-	"slices"
 	"time"
 
 	"github.com/pawl-lock/pawl/internal/client/history"
-	"github.com/pawl-lock/pawl/internal/client/plan"
 )
 
 // This file decides what a node of Run does between two ticks, and what it reads meanwhile. It goes by the history, so it
@@ -69,32 +67,18 @@ func (r Rules) admitIdle(now time.Time, c Claim) Decision {
 type Interest uint8
 
 const (
-	InNothing  Interest = iota
-	InRequests          // the last request for a rerun
-	InHistory           // all entries, since a run is in progress or is to come
+	InNothing  Interest = iota // It only checks the history now and then.
+	InRequests                 // the last request for a rerun
+	InHistory                  // all entries, since a run is in progress or is to come
 )
-
-// recentTicks is for how many of the latest ticks a node polls for requests. It finds those for older ticks when it
-// checks the history, and after each of its runs.
-const recentTicks = 3
 
 // Interest returns what a node polls that has last read e. The pause in e is ignored.
 func (r Rules) Interest(now time.Time, e history.Entries) Interest {
 	e.Pause = history.Pause{}
-	if e.History.Running != nil || len(r.Idle(now, &e, time.Time{})) > 0 {
+	switch {
+	case e.History.Running != nil, len(r.Idle(now, &e, time.Time{})) > 0:
 		return InHistory
-	}
-
-	open := e.History.Open(now)
-	if len(open) == 0 {
-		return InNothing
-	}
-	oldest := now.Add(1)
-	for i := 0; i < recentTicks && !oldest.IsZero(); i++ {
-		oldest = plan.Last(r.Plan, oldest.Add(-1))
-	}
-	// An open tick that has succeeded has had its record deleted, so a request is likely to follow.
-	if slices.ContainsFunc(open, func(o history.Run) bool { return !o.Tick.Before(oldest) || o.Outcome == history.Succeeded }) {
+	case e.History.LatestOpen(now) != nil:
 		return InRequests
 	}
 	return InNothing

@@ -84,7 +84,10 @@ func (h *History) Remember(p plan.Plan, now time.Time) {
 	for i, s := range h.States {
 		h.States[i].Keep = max(s.Keep, h.Keep(s.Tick))
 	}
-	h.States = slices.DeleteFunc(h.States, func(s State) bool { return now.Sub(s.Tick) >= s.Keep })
+	h.States = slices.DeleteFunc(h.States, func(s State) bool {
+		wrongClock := s.Tick.Sub(now) > plan.MaxClockSkew && s.Outcome != string(Edited)
+		return wrongClock || now.Sub(s.Tick) >= s.Keep
+	})
 	h.States = h.States[max(len(h.States)-maxStates, 0):]
 }
 
@@ -183,15 +186,6 @@ func (h *History) IsOpen(tick, now time.Time) bool {
 	return s.Outcome != Succeeded || s.Deleted
 }
 
-// NextDropped returns the next tick that an edit has dropped, or the zero time. It is open from then on.
-func (h *History) NextDropped(now time.Time) time.Time {
-	i := slices.IndexFunc(h.States, func(s State) bool { return s.Outcome == string(Edited) && s.Tick.After(now) })
-	if i < 0 {
-		return time.Time{}
-	}
-	return h.States[i].Tick
-}
-
 // LatestOpen returns the last attempt of the latest tick that has had its turn, if that has not succeeded and is open.
 // It returns nil while the next tick is due.
 func (h *History) LatestOpen(now time.Time) *Run {
@@ -221,9 +215,9 @@ func (h *History) Unrun() time.Time {
 }
 
 // Reopen lets an operator rerun a tick that has no record: the Unrun one, or one that has succeeded. It reports whether
-// that has changed h.
-func (h *History) Reopen(tick time.Time) bool {
-	state := State{Tick: tick.UTC(), Keep: h.Keep(tick), Attempt: 1, Outcome: Succeeded, Deleted: true}
+// that has changed h. attempts counts only if h does not know the tick.
+func (h *History) Reopen(tick time.Time, attempts int) bool {
+	state := State{Tick: tick.UTC(), Keep: h.Keep(tick), Attempt: attempts, Outcome: Succeeded, Deleted: true}
 	switch last := h.LastKnown(tick); {
 	case tick.Equal(h.Unrun()):
 		state = State{Tick: state.Tick, Keep: state.Keep, Outcome: string(Undeployed)}

@@ -101,17 +101,19 @@ func JudgeJob(job pawl.Job, read time.Time) Job {
 }
 
 // continues reports whether a takeover or a retry of the latest run is in progress or is about to start, so that its tick
-// has not failed yet. That does not clear a job whose previous tick has failed.
+// has not failed yet. That does not clear a job whose previous tick has failed, or that has used many attempts.
 func (j *Job) continues(runs []pawl.JobRun) bool {
 	latest := &runs[0]
 	previous := slices.IndexFunc(runs, func(r pawl.JobRun) bool { return !r.Tick.Equal(latest.Tick) })
 	switch {
-	case previous >= 0 && IsFailure(&runs[previous]):
+	case previous >= 0 && IsFailure(&runs[previous]), previous < 0 && len(runs) >= maxInterruptions:
 		return false
 	case j.Running != nil && j.Running.Tick.Equal(latest.Tick):
 		return !j.Running.RerunRequested
 	case j.External, latest.NextAttempt.IsZero(): // No process may be waiting.
 		return false
+	case latest.Outcome == "died" && j.LastSuccess != nil: // It may have died at any time during its run.
+		return j.read.Sub(latest.NextAttempt) <= j.longestSuccess()+overdueAfter
 	}
 	return j.read.Sub(latest.NextAttempt) <= overdueAfter
 }
@@ -271,10 +273,8 @@ func (j *Job) RerunTiming(run pawl.JobRun) string {
 		return "it needs another node, or a restart of the one that hangs"
 	case j.Rerunnable != nil && j.Rerunnable.Tick.Equal(run.Tick):
 		return "a node starts it within about half a minute"
-	case run.Outcome == "succeeded", run.Error == history.Undeployed.String():
-		return "a node starts it within an hour, or at once if you restart one"
 	}
-	return "a node starts it within about half a minute if it is one of the last three ticks, and otherwise within an hour"
+	return "a node starts it after the job's next run, within an hour, or at once if you restart one"
 }
 
 // RerunWarning says why the rerun of a rerunnable tick may overlap an earlier run, or returns "".

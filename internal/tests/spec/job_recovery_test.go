@@ -12,6 +12,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/internal/client/plan"
+	"github.com/pawl-lock/pawl/internal/command/watch"
 )
 
 // startOn starts a node with a plan, and returns when it is idle or at work.
@@ -259,5 +260,111 @@ func TestJobShowsSkippedTicks(t *testing.T) {
 		f.start(pawl.ScheduleOptions{}, fn)
 		f.wantRecent("6#1 succeeded, 3 to 5: no node reported a run, 2#1 succeeded, " +
 			"1 to 1: an earlier run held the job's lock, 0#1 succeeded")
+	})
+}
+
+func TestDeniedHistoryIsNotPolled(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		n := f.add(pawl.Options{})
+		reads := 0
+		n.onHistory(func(context.Context) error { reads++; return pawl.ErrDenied })
+		n.run(pawl.ScheduleOptions{}, succeed)
+		f.until("1h1m")
+		before := reads
+		f.until("1h59m")
+		if reads-before > 6 {
+			t.Error("requests for the history in an idle hour:", reads-before)
+		}
+	})
+}
+
+func TestOlderSkippedTickIsNotPolled(t *testing.T) {
+	for _, event := range []string{"none", "edit", "pause"} {
+		t.Run(event, func(t *testing.T) {
+			withFleet(t, func(t *testing.T, f *fleet) {
+				n := f.startOn(dailyAt(3), succeed)
+				f.until("26h")
+				switch event {
+				case "edit":
+					n.shutDown()
+					n = f.startOn(dailyAt(4), succeed)
+				case "pause":
+					f.pause()
+					f.until("28h")
+					f.resume()
+				}
+				f.until("53h") // The last tick has succeeded.
+				before := n.Calls("Result")
+				f.until("74h")
+				if n.Calls("Result")-before > 60 {
+					t.Error("reads in 21 idle hours:", n.Calls("Result")-before)
+				}
+			})
+		})
+	}
+}
+
+func TestRetryAfterANodeWithAWrongClock(t *testing.T) {
+	const period = 30 * time.Second
+	every := planFunc(func(t time.Time) time.Time { return t.Truncate(period).Add(period) })
+	var ahead []byte
+	withFleet(t, func(t *testing.T, f *fleet) { // A node whose clock is a day ahead runs one tick.
+		f.startOn(every, succeed)
+		f.until("1m1s")
+		f.nodes[0].shutDown()
+		f.until("24h")
+		f.startOn(every, succeed)
+		f.until("24h1s")
+		r, err := f.backend.Result(t.Context(), "@job:job")
+		wantIs(t, err, nil)
+		ahead = r.Value
+	})
+	withFleet(t, func(t *testing.T, f *fleet) {
+		f.until("1m2s")
+		wantIs(t, f.backend.PutResult(t.Context(), "@job:job", ahead, 8*day), nil)
+		n := f.add(pawl.Options{})
+		n.plan = every
+		calls := 0
+		n.run(pawl.ScheduleOptions{Retries: 1, RetryDelay: time.Second}, func(ctx context.Context, _ *jobNode) error {
+			if !pawl.Tick(ctx).Equal(f.epoch.Add(10 * time.Minute)) {
+				return nil
+			}
+			calls++
+			return errNoPaper
+		})
+		f.until("10m25s")
+		want(t, "calls", calls, 2)
+		want(t, "rerunnable", f.job().Rerunnable != nil, true)
+	})
+}
+
+func TestLapsedRetryIsNotShownAsComing(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		fn, calls := inTurn(failJob, succeed)
+		f.start(pawl.ScheduleOptions{Retries: 1}, fn)
+		f.until("1s")
+		f.pause()
+		f.until("70m")
+		f.resume()
+		f.until("110m")
+		wantCalls(t, calls, 1)
+		ticks := f.job().RerunnableTicks()
+		last := ticks[len(ticks)-1]
+		want(t, "next attempt", last.NextAttempt, time.Time{})
+	})
+}
+
+func TestJobThatIsAlwaysRetriedIsFailing(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		n := f.add(pawl.Options{})
+		n.plan = dailyAt(3)
+		n.run(pawl.ScheduleOptions{Retries: 100}, failJob)
+		for _, at := range []string{"4h", "20h", "27h30m", "30h", "45h", "60h", "70h"} {
+			f.until(at)
+			j := watch.JudgeJob(f.job(), time.Now())
+			if time.Since(f.epoch) > 27*time.Hour && !j.Troubled() {
+				t.Errorf("at %s: no alert, although the previous tick has failed and the job has never succeeded", at)
+			}
+		}
 	})
 }

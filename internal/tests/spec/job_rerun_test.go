@@ -65,7 +65,7 @@ func TestBothTicksOfTwoDaysWithoutANodeAreRun(t *testing.T) {
 			for range 3 {
 				start(fn)
 			}
-			f.until("61h")
+			f.until("60h10m")
 
 			var operators sync.WaitGroup
 			for _, r := range f.job().RerunnableTicks() {
@@ -74,7 +74,7 @@ func TestBothTicksOfTwoDaysWithoutANodeAreRun(t *testing.T) {
 				}
 			}
 			operators.Wait()
-			f.until("61h30s")
+			f.until("60h10m30s")
 			wantCalls(t, calls, 2)
 			f.wantRerunnable("")
 			f.until("74h")
@@ -133,13 +133,16 @@ func TestRerunDisplacesNoTick(t *testing.T) {
 					}
 					f.until("2h1m")
 					wantIs(t, f.rerun(1, 1), nil) // It waits for the tick 2.
-					f.until("2h55m")
+					f.until("3h1m")
+					wantSafe(t, "runs", r.String(), "02:00 at 02:00:00, 01:00 at 02:10:00, 03:00 at 03:00:00")
+
+					f.until("3h54m")
 					f.deleteRecord(1)
-					f.until("4h55m")
-					wantIs(t, f.rerun(1, 2), nil) // The tick 5 waits for it.
-					f.until("5h30m")
-					wantSafe(t, "runs", strings.ReplaceAll(r.String(), "04:55:20", "04:55:00"), "02:00 at 02:00:00, 01:00 at 02:10:00, "+
-						"03:00 at 03:00:00, 04:00 at 04:00:00, 01:00 at 04:55:00, 05:00 at 05:05:20")
+					wantIs(t, f.rerun(1, 2), nil)
+					f.start(o, noting(&r, workFor(10*time.Minute))) // It starts the rerun, and the tick 4 waits for that.
+					f.until("4h30m")
+					f.wantSuccess(4)
+					wantText(t, f.rerun(1, 3), "has succeeded")
 				})
 			})
 		}
@@ -150,9 +153,9 @@ func TestRequestedRerunIsTakenOverAfterLaterTicks(t *testing.T) {
 	withFleet(t, func(t *testing.T, f *fleet) {
 		fn, _ := inTurn(failJob, succeed, succeed, die, succeed)
 		f.startThree(pawl.ScheduleOptions{}, fn)
-		f.until("2h10m")
+		f.until("2h4m")
 		wantIs(t, f.rerun(0, 1), nil)
-		f.until("2h12m")
+		f.until("2h30m")
 		f.wantRecent("2#1 succeeded, 1#1 succeeded, 0#3 succeeded, 0#2 died, 0#1 failed")
 	})
 }
@@ -286,17 +289,17 @@ func TestHistoryOfManyFailuresIsBounded(t *testing.T) {
 	})
 }
 
-// A node reads one entry every 20 s while one of the last three ticks has failed.
+// A node reads one entry every 20 s while the latest tick has failed.
 func TestPollsAfterAFailureEnd(t *testing.T) {
 	withFleet(t, func(t *testing.T, f *fleet) {
 		fn, _ := inTurn(failJob, succeed)
 		n := f.startOn(nil, fn)
-		f.until("3h1m")
-		if reads := n.Calls("Result"); reads > 3*180+40 {
-			t.Errorf("%d reads in three hours", reads)
+		f.until("1h1m")
+		if reads := n.Calls("Result"); reads > 180+20 {
+			t.Errorf("%d reads in the hour of the failure", reads)
 		}
 		before := n.Calls("Result")
-		f.until("3h59m")
+		f.until("1h59m")
 		if reads := n.Calls("Result") - before; reads > 6 {
 			t.Errorf("%d reads in an idle hour", reads)
 		}
@@ -353,4 +356,161 @@ func TestPauseAfterARestoreRepeatsNoTick(t *testing.T) {
 			f.wantRerunnable("3#0 skipped, 2#0 skipped")
 		})
 	}
+}
+
+func TestDeletedHistoryShowsNoSucceededTickAsSkipped(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		old := f.startOn(dailyAt(3), succeed)
+		f.until("30h")
+		old.shutDown()
+		wantIs(t, f.observer.DeleteJob(t.Context(), "job"), nil)
+		f.until("31h")
+		f.startOn(dailyAt(3), succeed)
+		f.until("52h")
+		f.wantRerunnable("")
+		wantIs(t, f.rerun(27, 0), pawl.ErrInvalid)
+	})
+}
+
+func TestUnreportedRunIsNotRerunAsSkipped(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		n := f.startOn(nil, succeed)
+		f.until("59m")
+		n.onHistory(func(context.Context) error { return errors.New("connection reset") })
+		f.until("61m")
+		n.shutDown()
+		f.startOn(nil, succeed)
+		f.until("121m")
+		wantText(t, f.rerun(1, 0), "could not report", "delete-result --tick")
+		f.deleteRecord(1)
+		wantIs(t, f.rerun(1, 0), nil)
+	})
+}
+
+func TestRequestIsUsedUpByTheRunOfAStartingNode(t *testing.T) {
+	for name, second := range map[string]jobFunc{"fails": failJob, "deleted again": succeed} {
+		t.Run(name, func(t *testing.T) {
+			withFleet(t, func(t *testing.T, f *fleet) {
+				fn, calls := inTurn(succeed, second, succeed)
+				old := f.startOn(dailyAt(3), fn)
+				f.until("6h")
+				f.deleteRecord(3)
+				wantIs(t, f.rerun(3, 1), nil)
+				old.shutDown()
+				f.startOn(dailyAt(3), fn)
+				f.until("7h")
+				if name != "fails" {
+					f.deleteRecord(3)
+				}
+				f.until("10h")
+				wantCalls(t, calls, 2)
+			})
+		})
+	}
+}
+
+func TestAttemptsCountOnAfterADeletedRecord(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		fn, calls := inTurn(failJob, succeed, failJob, succeed)
+		old := f.startOn(dailyAt(3), fn)
+		f.until("3h1m")
+		wantIs(t, f.rerun(3, 1), nil)
+		f.until("4h") // Attempt 2 has succeeded, with wrong prices.
+		f.deleteRecord(3)
+		old.shutDown()
+		f.startOn(dailyAt(3), fn) // The fix is deployed. The node runs the tick, which fails.
+		f.until("5h")
+		r := f.job().RerunnableTicks()[0]
+		wantIs(t, f.rerun(3, r.Attempt), nil)
+		f.until("30h")
+		f.wantRerunnable("")
+		wantCalls(t, calls, 5)
+	})
+}
+
+func TestDeletedTickWithForgottenAttemptsIsRerun(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		fn, _ := inTurn(failJob, succeed)
+		f.start(pawl.ScheduleOptions{Retries: 1}, fn)
+		f.until("12h10m")
+		f.dropStates()
+		f.deleteRecord(0)
+		wantIs(t, f.rerun(0, f.job().RerunnableTicks()[0].Attempt), nil)
+		f.until("16h10m")
+		f.wantRerunnable("")
+	})
+}
+
+func TestEndedPlanReturnsAfterAFailedRerun(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		p := planFunc(func(t time.Time) time.Time {
+			if next := dailyAt(3).Next(t); next.Sub(f.epoch) < 52*time.Hour {
+				return next
+			}
+			return time.Time{}
+		})
+		start := func(fn jobFunc) *jobNode {
+			n := f.add(pawl.Options{})
+			n.plan = p
+			return n.run(pawl.ScheduleOptions{Retries: 2}, fn)
+		}
+		old := start(succeed)
+		f.until("4h")
+		old.shutDown()
+		f.until("52h")
+		<-start(succeed).done
+		wantIs(t, f.rerun(27, 0), nil)
+		fn, calls := counted(failJob)
+		n := start(fn)
+		f.until("100h")
+		wantCalls(t, calls, 1)
+		select {
+		case <-n.done:
+		default:
+			t.Errorf("Run has not returned after two days and %d reads", n.Calls("Result"))
+		}
+	})
+}
+
+func TestRerunDisplacesNoCall(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		var o pawl.ScheduleOptions
+		f.call(o, 0, failJob)
+		f.until("55m")
+		wantIs(t, f.rerun(0, 1), nil)
+		job := f.observer.Schedule("job", time.Hour)
+		go job.RunTick(t.Context(), f.epoch, 0, func(ctx context.Context) error { return workFor(10*time.Minute)(ctx, nil) })
+		f.until("1h")
+		wantIs(t, f.call(o, 0, succeed), nil)
+		f.until("2h")
+		f.call(o, 0, succeed)
+		f.wantRerunnable("")
+	})
+}
+
+func TestTickThatAnOutageHasSupersededIsRerun(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		n := f.startOn(nil, succeed)
+		f.until("59m")
+		n.pauseErr.Store(new(errors.New("connection reset")))
+		f.until("121m")
+		n.pauseErr.Store(nil)
+		f.until("130m")
+		f.wantRerunnable("1#0 skipped")
+		wantIs(t, f.rerun(1, 0), nil)
+	})
+}
+
+func TestTickThatIsRecordedAsSkippedIsRerun(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		f.startOn(nil, succeed)
+		f.until("59m")
+		blocker, err := f.observer.Mutex("job").Lock(t.Context())
+		wantIs(t, err, nil)
+		f.until("121m")
+		wantIs(t, blocker.Unlock(), nil)
+		f.until("130m")
+		f.wantRecent("2#1 succeeded, 1 to 1: no node reported a run, 0#1 succeeded")
+		wantIs(t, f.rerun(1, 0), nil)
+	})
 }

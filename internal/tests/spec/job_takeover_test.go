@@ -177,7 +177,7 @@ func TestTickThatAnEditDropsIsSkipped(t *testing.T) {
 		f.wantRecent("1 to 28: an edit of the plan dropped it, 4#1 succeeded")
 		f.wantRerunnable("28#0 skipped")
 		wantIs(t, f.rerun(28, 0), nil)
-		f.until("28h2m")
+		f.until("29h1m")
 		f.wantSuccess(28)
 	})
 }
