@@ -16,6 +16,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
+	"github.com/pawl-lock/pawl/internal/drivers/progress"
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
@@ -104,7 +105,7 @@ func (d *Driver) Inspect(ctx context.Context, name string) (driver.Record, error
 // results, and is no snapshot. Another client's key counts only if it is named after its own lease, as a lock's is.
 func (d *Driver) List(ctx context.Context, prefix string) iter.Seq2[driver.Record, error] {
 	var byBase map[string][]*mvccpb.KeyValue
-	return driverkit.List(func() (names []string, err error) {
+	return driverkit.List(ctx, func() (names []string, err error) {
 		byBase = map[string][]*mvccpb.KeyValue{}
 		from, end := cmp.Or(d.base(prefix), "\x00"), clientv3.GetPrefixRangeEnd(d.base(prefix))
 		for err = d.life.Ready(ctx); err == nil && from != ""; {
@@ -139,6 +140,7 @@ func (d *Driver) readPage(ctx context.Context, from, end string, byBase map[stri
 			if err != nil {
 				return "", err
 			}
+			progress.Report(ctx)
 		}
 	}
 	return next, nil

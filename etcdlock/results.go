@@ -17,6 +17,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
+	"github.com/pawl-lock/pawl/internal/drivers/progress"
 )
 
 var _ driver.ResultStore = (*Driver)(nil)
@@ -56,7 +57,7 @@ func (e *entry) version() string { return e.suffix + "@" + strconv.FormatInt(e.m
 // ListResults yields the results whose names begin with prefix. It reads the keys below the prefix without their values,
 // and then each result.
 func (d *Driver) ListResults(ctx context.Context, prefix string) iter.Seq2[driver.Result, error] {
-	return driverkit.ListResults(func() ([]string, error) { return d.resultNames(ctx, prefix) },
+	return driverkit.ListResults(ctx, func() ([]string, error) { return d.resultNames(ctx, prefix) },
 		func(name string) (driver.Result, error) { return d.Result(ctx, name) })
 }
 
@@ -98,6 +99,7 @@ func (d *Driver) readKeys(ctx context.Context, from, end string) ([]*mvccpb.KeyV
 	if err != nil {
 		return nil, err
 	}
+	progress.Report(ctx)
 	return resp.Responses[0].GetResponseRange().GetKvs(), nil
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/drivers/migration"
+	"github.com/pawl-lock/pawl/internal/drivers/progress"
 	"github.com/pawl-lock/pawl/internal/drivers/state"
 )
 
@@ -65,6 +66,7 @@ func (d *Driver) Import(ctx context.Context, db migration.Database, report func(
 		if err != nil {
 			return err
 		}
+		progress.Report(ctx)
 
 		for _, item := range items {
 			report(item)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
+	"github.com/pawl-lock/pawl/internal/drivers/progress"
 	"github.com/pawl-lock/pawl/internal/drivers/state"
 )
 
@@ -62,6 +63,9 @@ func (d *Driver) ListResults(ctx context.Context, prefix string) iter.Seq2[drive
 			}
 
 			r, err := d.readResult(ctx, f.Name(), "", prefix)
+			if err == nil || errors.Is(err, driver.ErrNotHeld) {
+				progress.Report(ctx)
+			}
 			switch {
 			case errors.Is(err, driver.ErrNotHeld):
 			case err != nil && d.life.Ready(ctx) != nil:

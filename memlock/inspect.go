@@ -28,7 +28,7 @@ func (d *Driver) Inspect(ctx context.Context, name string) (driver.Record, error
 
 // List yields the names in use, sorted.
 func (d *Driver) List(ctx context.Context, prefix string) iter.Seq2[driver.Record, error] {
-	return driverkit.List(func() ([]string, error) {
+	return driverkit.List(ctx, func() ([]string, error) {
 		err := d.begin(ctx, "List")
 		d.backend.mu.Lock()
 		defer d.backend.mu.Unlock()

@@ -171,9 +171,8 @@ func (d *Driver) listResultsAt(wanted context.Context, m *member, store driver.R
 	if !ok {
 		return storeResponse{err: errors.ErrUnsupported}
 	}
-	ctx, cancel := context.WithCancelCause(d.base)
+	ctx, cancel := d.listingContext(wanted, in)
 	defer cancel(nil)
-	d.tasks.Go(func() { cancel(d.superviseListing(ctx, wanted, in)) })
 	var out storeResponse
 	for r, err := range store.ListResults(ctx, prefix) {
 		if err != nil {

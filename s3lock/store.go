@@ -19,6 +19,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
+	"github.com/pawl-lock/pawl/internal/drivers/progress"
 	"github.com/pawl-lock/pawl/internal/drivers/records"
 )
 
@@ -157,6 +158,7 @@ func (s *store) ListAfter(ctx context.Context, keyPrefix, after string) iter.Seq
 				yield(records.Entry{}, err)
 				return
 			}
+			progress.Report(ctx)
 
 			for _, o := range page.Contents {
 				key, isRecord := strings.CutSuffix(strings.TrimPrefix(aws.ToString(o.Key), s.dir), suffix)

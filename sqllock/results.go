@@ -9,6 +9,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
+	"github.com/pawl-lock/pawl/internal/drivers/progress"
 )
 
 // This file implements driver.ResultStore: it reads, lists, deletes and stores the results of a Once.
@@ -51,6 +52,7 @@ func (d *Driver) ListResults(ctx context.Context, prefix string) iter.Seq2[drive
 				yield(driver.Result{}, err)
 				return
 			}
+			progress.Report(ctx)
 
 			for _, r := range page.order {
 				if !strings.HasPrefix(r.Name, prefix) {

@@ -44,7 +44,7 @@ func (d *Driver) Result(ctx context.Context, name string) (driver.Result, error)
 func (d *Driver) ListResults(ctx context.Context, prefix string) iter.Seq2[driver.Result, error] {
 	clock := d.serverClock(ctx)
 	names := func() ([]string, error) { return d.names(ctx, prefix) }
-	return driverkit.ListResults(names, func(name string) (driver.Result, error) {
+	return driverkit.ListResults(ctx, names, func(name string) (driver.Result, error) {
 		ctx, cancel := d.life.WithTimeout(ctx, inspectTimeout)
 		defer cancel()
 		return d.liveResult(ctx, name, clock)

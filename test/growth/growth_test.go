@@ -12,10 +12,12 @@ import (
 	"iter"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/progress"
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
@@ -53,17 +55,18 @@ func TestGrowth(t *testing.T) {
 	for _, c := range []struct {
 		name        string
 		start       func(*testing.T) backend
-		divisor     int  // of the number of results
-		locks, jobs cost // the most that 100 further results may add to a repeated listing
+		divisor     int   // of the number of results
+		locks, jobs cost  // the most that 100 further results may add to a repeated listing
+		unreported  int64 // the most requests of a listing between two reports of its progress
 	}{
-		{"PostgreSQL", startPostgres, 1, cost{1, 100}, cost{0, 100}},
-		{"MariaDB", startMariaDB, 1, cost{1, 100}, cost{0, 100}},
-		{"SQLite", startSQLite, 1, cost{100, 300_000}, cost{1, 4000}},
-		{"files", startFiles, 1, cost{220, 100_000}, cost{220, 100_000}},
-		{"etcd", startEtcd, 1, cost{1, 20_000}, cost{0, 1000}},
-		{"ZooKeeper", startZooKeeper, 1, cost{110, 30_000}, cost{0, 5000}},
-		{"Kubernetes", startKubernetes, 10, cost{2, 250_000}, cost{2, 250_000}},
-		{"S3", startS3, 10, cost{1, 50_000}, cost{0, 1000}},
+		{"PostgreSQL", startPostgres, 1, cost{1, 100}, cost{0, 100}, 10},
+		{"MariaDB", startMariaDB, 1, cost{1, 100}, cost{0, 100}, 10},
+		{"SQLite", startSQLite, 1, cost{100, 300_000}, cost{1, 4000}, 1000},
+		{"files", startFiles, 1, cost{220, 100_000}, cost{220, 100_000}, 20},
+		{"etcd", startEtcd, 1, cost{1, 20_000}, cost{0, 1000}, 500},
+		{"ZooKeeper", startZooKeeper, 1, cost{110, 30_000}, cost{0, 5000}, 500},
+		{"Kubernetes", startKubernetes, 10, cost{2, 250_000}, cost{2, 250_000}, 2},
+		{"S3", startS3, 10, cost{1, 50_000}, cost{0, 1000}, 50},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			b := c.start(t)
@@ -83,6 +86,7 @@ func TestGrowth(t *testing.T) {
 			}
 			limit("locks", locksBefore, locks, c.locks)
 			limit("jobs", jobsBefore, jobs, c.jobs)
+			wantProgress(t, b, c.unreported)
 		})
 	}
 }
@@ -160,6 +164,33 @@ func count(t *testing.T, b backend, results int) (locks, jobs cost) {
 	t.Logf("%d results: %d entries; {requests bytes}: locks at first %v, locks %v, jobs %v, sweep %v",
 		results, entries, first, locks, jobs, sweep)
 	return locks, jobs
+}
+
+// wantProgress checks that listings report their progress while they pass over results. Otherwise the command would take
+// a large backend for a silent one.
+func wantProgress(t *testing.T, b backend, mostUnreported int64) {
+	d := b.open()
+	defer d.Close()
+	_, err := d.Inspect(t.Context(), "connect")
+	check(t, err)
+
+	var mu sync.Mutex
+	var unreported int64
+	reported := b.total().requests
+	ctx := progress.Observe(t.Context(), func() {
+		mu.Lock()
+		defer mu.Unlock()
+		now := b.total().requests
+		unreported, reported = max(unreported, now-reported), now
+	})
+	drain(t, d.List(ctx, ""))
+	for _, err := range d.ListResults(ctx, "") {
+		check(t, err)
+	}
+	progress.Report(ctx)
+	if unreported > mostUnreported {
+		t.Errorf("a listing sent %d requests without reporting progress, want at most %d", unreported, mostUnreported)
+	}
 }
 
 func drain[T any](t *testing.T, listing iter.Seq2[T, error]) {

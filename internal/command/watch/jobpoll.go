@@ -9,6 +9,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
+	"github.com/pawl-lock/pawl/internal/drivers/progress"
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
@@ -18,7 +19,7 @@ const maxWantedJobs = 10
 // listJobs reads all histories. A job is judged when it is read, and one that cannot be read keeps its last state, so
 // an outage neither raises nor clears an alert about a job.
 func (s *Backend) listJobs(ctx context.Context) (n int, err error) {
-	ctx, stop := context.WithTimeout(ctx, maxListInterval)
+	ctx, stop := progress.WithTimeout(ctx, maxListInterval)
 	defer stop()
 	began := time.Now()
 	found := map[string]bool{}

@@ -14,6 +14,7 @@ import (
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/internal/client/holdsonly"
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
+	"github.com/pawl-lock/pawl/internal/drivers/progress"
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
@@ -194,7 +195,7 @@ func (s *Backend) ReadLock(ctx context.Context, name string) error {
 
 // list reads all names.
 func (s *Backend) list(ctx context.Context) (n int, err error) {
-	ctx, stop := context.WithTimeout(ctx, maxListInterval)
+	ctx, stop := progress.WithTimeout(ctx, maxListInterval)
 	defer stop()
 	began := time.Now()
 	found := map[string]bool{}

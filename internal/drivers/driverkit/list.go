@@ -2,12 +2,14 @@ package driverkit
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"iter"
 	"slices"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/progress"
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
@@ -24,8 +26,9 @@ func IsAboutOneEntry(err error) bool {
 
 // List implements driver.Inspector.List for a backend that lists names but reads records one by one. It reads 64
 // concurrently, to hide the latency, and ends early only if the backend fails for all of those.
-func List(names func() ([]string, error), inspect func(string) (driver.Record, error)) iter.Seq2[driver.Record, error] {
-	return list(names, func(name string) entry[driver.Record] {
+func List(ctx context.Context, names func() ([]string, error),
+	inspect func(string) (driver.Record, error)) iter.Seq2[driver.Record, error] {
+	return list(ctx, names, func(name string) entry[driver.Record] {
 		r, err := inspect(name)
 		inUse := len(r.Holds) > 0 || r.Waiters > 0
 		return entry[driver.Record]{value: r, absent: !inUse, err: err}
@@ -34,9 +37,9 @@ func List(names func() ([]string, error), inspect func(string) (driver.Record, e
 
 // ListResults implements driver.ResultStore.ListResults for a backend that lists names but reads results one by one. It
 // reads concurrently and ends early as [List] does. read returns driver.ErrNotHeld for a name without a result.
-func ListResults(names func() ([]string, error),
+func ListResults(ctx context.Context, names func() ([]string, error),
 	read func(string) (driver.Result, error)) iter.Seq2[driver.Result, error] {
-	return list(names, func(name string) entry[driver.Result] {
+	return list(ctx, names, func(name string) entry[driver.Result] {
 		r, err := read(name)
 		if errors.Is(err, driver.ErrNotHeld) {
 			return entry[driver.Result]{absent: true}
@@ -53,7 +56,7 @@ type entry[T any] struct {
 }
 
 // list yields the values of the names, in their order. If some cannot be read, it ends with [ErrIncomplete].
-func list[T any](names func() ([]string, error), read func(string) entry[T]) iter.Seq2[T, error] {
+func list[T any](ctx context.Context, names func() ([]string, error), read func(string) entry[T]) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		var none T
 		all, err := names()
@@ -61,11 +64,17 @@ func list[T any](names func() ([]string, error), read func(string) entry[T]) ite
 			yield(none, err)
 			return
 		}
+		progress.Report(ctx)
 
 		var unread error
 		for some := range slices.Chunk(all, 64) {
 			entries := make([]entry[T], len(some))
-			task.Each(some, len(some), func(i int, name string) { entries[i] = read(name) })
+			task.Each(some, len(some), func(i int, name string) {
+				entries[i] = read(name)
+				if IsAboutOneEntry(entries[i].err) {
+					progress.Report(ctx)
+				}
+			})
 			backendWorks := slices.ContainsFunc(entries, func(e entry[T]) bool { return IsAboutOneEntry(e.err) })
 			if !backendWorks {
 				yield(none, entries[0].err)

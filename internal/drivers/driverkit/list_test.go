@@ -1,6 +1,7 @@
 package driverkit_test
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"strconv"
@@ -20,7 +21,7 @@ func list(fails func(name string) error) (listed []string, errs []error) {
 	inspect := func(name string) (driver.Record, error) {
 		return driver.Record{Name: name, Holds: make([]driver.HeldBy, 1)}, fails(name)
 	}
-	for r, err := range driverkit.List(func() ([]string, error) { return names, nil }, inspect) {
+	for r, err := range driverkit.List(context.Background(), func() ([]string, error) { return names, nil }, inspect) {
 		if err != nil {
 			errs = append(errs, err)
 		} else if len(errs) == 0 {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/drivers/migration"
+	"github.com/pawl-lock/pawl/internal/drivers/progress"
 	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/redislock/internal/server"
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
@@ -94,6 +95,8 @@ func (m *migrator) scan(ctx context.Context, prefix, keyType string,
 			m.reportOnce(key, items)
 			if err != nil {
 				failed.CompareAndSwap(nil, new(fmt.Errorf("key %q: %w", key, err)))
+			} else {
+				progress.Report(ctx)
 			}
 		})
 		return *cmp.Or(failed.Load(), new(error))

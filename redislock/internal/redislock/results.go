@@ -61,7 +61,7 @@ func (d *Driver) Result(ctx context.Context, name string) (driver.Result, error)
 
 // ListResults yields the results whose names begin with prefix. It scans the whole database.
 func (d *Driver) ListResults(ctx context.Context, prefix string) iter.Seq2[driver.Result, error] {
-	return driverkit.ListResults(func() ([]string, error) { return d.ownNames(ctx, prefix) },
+	return driverkit.ListResults(ctx, func() ([]string, error) { return d.ownNames(ctx, prefix) },
 		func(name string) (driver.Result, error) { return d.Result(ctx, name) })
 }
 

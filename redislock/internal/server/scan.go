@@ -10,6 +10,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
+	"github.com/pawl-lock/pawl/internal/drivers/progress"
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
 
@@ -39,6 +40,7 @@ func (s *Server) Scan(ctx context.Context, prefix, keyType string, f func(keys [
 			if err != nil {
 				return err
 			}
+			progress.Report(ctx)
 
 			var keys []string
 			for found := range r.At(1).All {
@@ -63,7 +65,7 @@ func (s *Server) Scan(ctx context.Context, prefix, keyType string, f func(keys [
 // returns the locks that a batch of keys from one node may be.
 func (s *Server) List(ctx context.Context, d driver.Inspector, namesOf func(keys []string) []string,
 	prefixes ...string) iter.Seq2[driver.Record, error] {
-	return driverkit.List(func() ([]string, error) { return s.scanNames(ctx, namesOf, prefixes) },
+	return driverkit.List(ctx, func() ([]string, error) { return s.scanNames(ctx, namesOf, prefixes) },
 		func(name string) (driver.Record, error) { return d.Inspect(ctx, name) })
 }
 

@@ -6,11 +6,12 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/internal/drivers/migration"
+	"github.com/pawl-lock/pawl/internal/drivers/progress"
 )
 
 // Migrate copies the data of stored format 1 on the Redis at raw, on each member of a quorum, or in its default
-// database if raw is the default directory. timeout bounds connecting to a server. For other backends it returns
-// errors.ErrUnsupported.
+// database if raw is the default directory. timeout bounds connecting to a server, and the wait for each response. For
+// other backends it returns errors.ErrUnsupported.
 func Migrate(ctx context.Context, raw, prefix string, timeout time.Duration, dryRun bool,
 	report func(migration.Item)) (err error) {
 	urls := []string{raw}
@@ -32,6 +33,9 @@ func Migrate(ctx context.Context, raw, prefix string, timeout time.Duration, dry
 			return err
 		}
 		defer d.Close()
+
+		ctx, stop := progress.WithTimeout(ctx, timeout)
+		defer stop()
 		return d.(interface {
 			Migrate(context.Context, bool, func(migration.Item)) error
 		}).Migrate(ctx, dryRun, report)

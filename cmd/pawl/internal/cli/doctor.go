@@ -93,6 +93,11 @@ func (g *globals) examine(ctx context.Context, t target, ttl time.Duration) ([]d
 		defer stop()
 		f(ctx)
 	}
+	scan := func(f func(context.Context)) {
+		ctx, stop := g.listing(ctx)
+		defer stop()
+		f(ctx)
+	}
 	d, err := g.open(ctx, t, func(ctx context.Context, url, prefix string) (driver.Driver, error) {
 		e.url = url
 		e.shared = true // so that no password is added again
@@ -101,7 +106,7 @@ func (g *globals) examine(ctx context.Context, t target, ttl time.Duration) ([]d
 	if backend.Unused(err) {
 		l.Warn("directory", "nothing, if this is the right path: the first pawl run creates it",
 			"%s does not exist", t)
-		check(func(ctx context.Context) { g.examineMigration(ctx, &l, t) })
+		scan(func(ctx context.Context) { g.examineMigration(ctx, &l, t) })
 		e.obstacle = "the directory does not exist, and doctor creates none: the first pawl run does"
 		return l, e
 	}
@@ -131,11 +136,11 @@ func (g *globals) examine(ctx context.Context, t target, ttl time.Duration) ([]d
 		check(func(ctx context.Context) { l = append(l, backend.ExamineLayout(ctx, e.url, ttl)...) })
 	}
 	ctx = forwrite.Context(ctx) // The remaining checks are about the primary too.
-	check(func(ctx context.Context) { g.examineMigration(ctx, &l, t) })
+	scan(func(ctx context.Context) { g.examineMigration(ctx, &l, t) })
 	if inspector != nil && !backend.Unused(probeErr) { // Examine reports missing tables
 		check(func(ctx context.Context) { examineLatency(ctx, &l, inspector, ttl) })
 		if probeErr == nil {
-			check(func(ctx context.Context) { examineLeftovers(ctx, &l, inspector) })
+			scan(func(ctx context.Context) { examineLeftovers(ctx, &l, inspector) })
 		}
 	}
 	if backend.Unused(probeErr) {

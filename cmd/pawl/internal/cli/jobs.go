@@ -77,7 +77,7 @@ func (g *globals) readJobs(ctx context.Context, prefix string) (jobs []watch.Job
 		return nil, err
 	}
 	defer locks.Close()
-	ctx, stop := context.WithTimeout(ctx, g.timeout)
+	ctx, stop := g.listing(ctx)
 	defer stop()
 	for history, err := range locks.Jobs(ctx, prefix) {
 		if err != nil {

@@ -98,7 +98,7 @@ func (g *globals) ls(ctx context.Context, out io.Writer, prefix string, asJSON b
 		return err
 	}
 	defer locks.Close()
-	ctx, stop := context.WithTimeout(ctx, g.timeout)
+	ctx, stop := g.listing(ctx)
 	defer stop()
 	var found []pawl.Info
 	var incomplete error // It is reported after the names that could be read.
@@ -112,6 +112,8 @@ func (g *globals) ls(ctx context.Context, out io.Writer, prefix string, asJSON b
 		}
 		found = append(found, i)
 	}
+	stop()
+
 	slices.SortFunc(found, func(a, b pawl.Info) int { return strings.Compare(a.Name, b.Name) })
 	switch {
 	case len(found) == 0 && prefix != "":

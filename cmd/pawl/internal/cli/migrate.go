@@ -34,7 +34,8 @@ Exit code 0: done; 1: an entry was left, because it is in use or unreadable.`,
 				return err
 			}
 			counts := map[migration.State]int{}
-			err = g.migrate(c.Context(), t, dryRun, func(i migration.Item) {
+			ctx, hide := g.showProgress(c.Context())
+			err = g.migrate(ctx, t, dryRun, func(i migration.Item) {
 				counts[i.State]++
 				if i.State == migration.Copied || i.State == migration.Present {
 					g.log.detail("%s of %q: %s", i.What, i.Name, i.State)
@@ -42,6 +43,7 @@ Exit code 0: done; 1: an entry was left, because it is in use or unreadable.`,
 					g.log.warn("%s of %q was not copied: %s", i.What, i.Name, i.State)
 				}
 			})
+			hide()
 			if errors.Is(err, errors.ErrUnsupported) {
 				return usage("migrate is for Redis, quorums and the default directory: this backend needs none")
 			} else if err != nil {

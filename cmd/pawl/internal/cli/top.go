@@ -85,6 +85,8 @@ func (g *globals) board(ctx context.Context, args []string) (b *watch.Board, end
 
 // awaitListing waits until every backend has been listed once, or has failed.
 func (g *globals) awaitListing(ctx context.Context, b *watch.Board) (failed error) {
+	ctx, hide := g.showProgress(ctx)
+	defer hide()
 	for _, s := range b.Backends {
 		for {
 			st := s.State()
