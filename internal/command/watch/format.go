@@ -106,7 +106,7 @@ func (r *Row) WaiterCount() string {
 	return fmt.Sprint(r.Waiters, " waiting")
 }
 
-// Quote returns s as one literal shell word.
+// Quote returns a printable word that a POSIX shell expands to s.
 func Quote(s string) string {
 	const safe = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_./:@%+=,"
 	switch {
@@ -115,15 +115,18 @@ func Quote(s string) string {
 	case strings.IndexFunc(s, unprintable) < 0:
 		return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
 	}
-	var b strings.Builder
-	for i := range len(s) {
-		if c := s[i]; c < ' ' || c > '~' || c == '\'' || c == '\\' {
-			fmt.Fprintf(&b, `\x%02x`, c)
+
+	// Debian's sh has no $'…'. A command substitution drops final newlines, so those are taken from the end of IFS.
+	head := strings.TrimRight(s, "\n")
+	var format strings.Builder
+	for i, c := range []byte(head) {
+		if c < ' ' || c > '~' || strings.IndexByte(`'\%!`, c) >= 0 || i == 0 && c == '-' {
+			fmt.Fprintf(&format, `\%03o`, c)
 		} else {
-			b.WriteByte(c)
+			format.WriteByte(c)
 		}
 	}
-	return "$'" + b.String() + "'"
+	return `"$(printf '` + format.String() + `')` + strings.Repeat("${IFS#??}", len(s)-len(head)) + `"`
 }
 
 // At returns the text of the remark at a given time.
