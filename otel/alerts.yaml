@@ -174,7 +174,7 @@ groups:
         keep_firing_for: 2m
         labels: {severity: warning}
         annotations:
-          summary: 'The latest tick of the job {{ $labels.name }} has failed, or its runs keep being interrupted. "pawl job {{ $labels.name }}" shows why.'
+          summary: 'The latest tick of the job {{ $labels.name }} has failed, or its runs keep being interrupted. "pawl job -- ''{{ reReplaceAll "''" "''\\''''" $labels.name }}''" shows why.'
       - alert: PawlJobOverdue
         expr: max by (cluster, namespace, store, name) (pawl_job_overdue) == 1
         for: 1m
@@ -189,7 +189,7 @@ groups:
         for: 1h
         labels: {severity: info}
         annotations:
-          summary: 'The job {{ $labels.name }} is paused, and skips its ticks. "pawl job {{ $labels.name }}" shows who paused it, and why.'
+          summary: 'The job {{ $labels.name }} is paused, and skips its ticks. "pawl job -- ''{{ reReplaceAll "''" "''\\''''" $labels.name }}''" shows who paused it, and why.'
       - alert: PawlJobsUnread
         expr: min by (cluster, namespace, store) (pawl_store_jobs_unread) == 1
         for: 5m
