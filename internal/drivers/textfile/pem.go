@@ -7,10 +7,13 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 )
 
 const pemBegin = "-----BEGIN "
+
+var pemEnd = regexp.MustCompile(`-----END [^-\r\n]*-----[ \t]*`)
 
 // CertPool returns the certificates of a text in PEM form.
 func CertPool(text []byte) (*x509.CertPool, error) {
@@ -45,7 +48,7 @@ func KeyPair(cert, key []byte) (tls.Certificate, error) {
 // normalizePEM returns text in a form in which package pem finds its blocks. Its error is a sentence without a subject.
 func normalizePEM(text []byte) ([]byte, error) {
 	text = Decode(text)
-	lines := Lines(text)
+	lines := Lines(pemEnd.ReplaceAll(text, []byte("$0\n"))) // cat joins the next file to a last line without a newline.
 	if joined := []byte(strings.Join(lines, "\n")); hasBlock(joined) {
 		return joined, nil // An indented block beside it may have been disabled on purpose.
 	}

@@ -122,6 +122,24 @@ func TestConcatenatedCertificates(t *testing.T) {
 	}
 }
 
+func TestCertificatesJoinedWithoutANewline(t *testing.T) {
+	leaf, key := newPair(t)
+	intermediate, _ := newPair(t)
+	root, _ := newPair(t)
+	want := x509.NewCertPool()
+	want.AppendCertsFromPEM([]byte(leaf + intermediate + root))
+
+	for _, between := range []string{"", " ", "\ufeff", "subject=CN=next\n"} {
+		text := []byte(strings.TrimSpace(leaf) + between + intermediate + strings.TrimSpace(root) + between + key)
+		if pool, err := CertPool(text); err != nil || !pool.Equal(want) {
+			t.Errorf("with %q between the files, not all certificates are trusted (%v)", between, err)
+		}
+		if pair, err := KeyPair(text, text); err != nil || len(pair.Certificate) != 3 {
+			t.Errorf("with %q between the files, the chain has %d certificates (%v)", between, len(pair.Certificate), err)
+		}
+	}
+}
+
 func TestPEMErrorsNameTheCause(t *testing.T) {
 	cert, key := newPair(t)
 	secret := strings.Split(key, "\n")[1]

@@ -56,7 +56,9 @@ func findCertificates(parsed *tls.Config, params url.Values) (f certificateFiles
 	if ca := path("sslrootcert", "PGSSLROOTCERT", "root.crt"); textfile.IsRegular(ca) {
 		text, _ := textfile.Read(ca) // An empty text is refused below.
 		roots, err := textfile.FollowCertPool(ca, text)
-		if err == nil && roots().Equal(parsed.RootCAs) {
+		asPgxReads := x509.NewCertPool() // without the blocks that are joined on one line
+		asPgxReads.AppendCertsFromPEM(text)
+		if err == nil && asPgxReads.Equal(parsed.RootCAs) {
 			f.roots = roots
 		}
 	}

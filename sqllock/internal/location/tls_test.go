@@ -2,10 +2,16 @@ package location
 
 import (
 	"crypto/tls"
+	"crypto/x509"
 	"net"
+	"net/url"
 	"os"
+	"path/filepath"
+	"strings"
 	"testing"
 	"time"
+
+	"github.com/jackc/pgx/v5"
 
 	"github.com/pawl-lock/pawl/internal/tests/certtest"
 )
@@ -63,5 +69,30 @@ func TestPostgresUsesRenewedCertificates(t *testing.T) {
 		if connects(&tls.Config{Certificates: []tls.Certificate{old}}) {
 			t.Errorf("%s: a server of the former authority is accepted", mode)
 		}
+	}
+}
+
+func TestPostgresTrustsJoinedAuthorities(t *testing.T) {
+	var certs [3]string
+	want := x509.NewCertPool()
+	for i := range certs {
+		file, _ := certtest.Files(t, t.TempDir())
+		text, _ := os.ReadFile(file)
+		certs[i] = string(text)
+		want.AppendCertsFromPEM(text)
+	}
+	joined := filepath.Join(t.TempDir(), "joined.crt")
+	if err := os.WriteFile(joined, []byte(certs[0]+strings.TrimSpace(certs[1])+certs[2]), 0o600); err != nil {
+		t.Fatal(err)
+	}
+
+	params := url.Values{"sslmode": {"verify-full"}, "sslrootcert": {joined}}
+	config, err := pgx.ParseConfig("postgres://u@127.0.0.1/db?" + params.Encode())
+	if err != nil {
+		t.Fatal(err)
+	}
+	findCertificates(config.TLSConfig, params).apply(config.TLSConfig)
+	if !config.TLSConfig.RootCAs.Equal(want) {
+		t.Error("not all authorities of the file are trusted")
 	}
 }
