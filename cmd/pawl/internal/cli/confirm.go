@@ -28,6 +28,9 @@ func confirm(in io.Reader, out io.Writer, question string) bool {
 
 // nameOperand returns a name as the last operand of a proposed command.
 func nameOperand(name string) string {
+	if hasLogin(name) { // Masked, it would be another name.
+		return `"${LOCK_NAME:?set it to the name, which is not shown because it has a password}"`
+	}
 	if strings.HasPrefix(name, "-") {
 		return "-- " + watch.Quote(name)
 	}

@@ -140,7 +140,7 @@ func (g *globals) examine(ctx context.Context, t target, ttl time.Duration) ([]d
 	if inspector != nil && !backend.Unused(probeErr) { // Examine reports missing tables
 		check(func(ctx context.Context) { examineLatency(ctx, &l, inspector, ttl) })
 		if probeErr == nil {
-			scan(func(ctx context.Context) { examineLeftovers(ctx, &l, inspector) })
+			scan(func(ctx context.Context) { g.examineLeftovers(ctx, &l, inspector) })
 		}
 	}
 	if backend.Unused(probeErr) {
@@ -197,7 +197,7 @@ func examineLatency(ctx context.Context, l *checkup.List, i driver.Inspector, tt
 const maxScanned = 10_000
 
 // examineLeftovers finds locks that never expire.
-func examineLeftovers(ctx context.Context, l *checkup.List, i driver.Inspector) {
+func (g *globals) examineLeftovers(ctx context.Context, l *checkup.List, i driver.Inspector) {
 	var left []string
 	n := 0
 	for r, err := range i.List(ctx, "") {
@@ -209,6 +209,7 @@ func examineLeftovers(ctx context.Context, l *checkup.List, i driver.Inspector) 
 			return
 		}
 		if slices.ContainsFunc(r.Holds, func(h driver.HeldBy) bool { return h.Remaining < 0 }) {
+			g.allowName(r.Name)
 			left = append(left, field(r.Name))
 		}
 		n++

@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"os"
+	"slices"
 	"strings"
 	"time"
 	"unicode"
@@ -11,8 +12,10 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/backend"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/kubeconfig"
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/client/plan"
 )
 
 // checkName checks the name of a lock. It never alters it, since that would select another lock.
@@ -51,6 +54,24 @@ func (g *globals) checkKey(what, key string) error {
 		g.log.warn("%s %s includes its quotes: it differs from the one without them", what, key)
 	}
 	return nil
+}
+
+// allowName lets a name that the backend has, or that of its job, be printed as it is, unless it has a login.
+func (g *globals) allowName(name string) {
+	if _, job, ok := plan.CutEntry(name); ok {
+		name = job
+	}
+	if !hasLogin(name) {
+		g.log.w.Redactor.Allow(name)
+	}
+}
+
+// hasLogin reports whether name is or contains the URL of a backend or a web server, and a password.
+func hasLogin(name string) bool {
+	hasScheme := func(scheme string) bool { return strings.Contains(strings.ToLower(name), scheme+"://") }
+	hasURL := backend.Kind(name) != "" ||
+		strings.Contains(name, "://") && slices.ContainsFunc(append(backend.Schemes(), "http", "https"), hasScheme)
+	return hasURL && console.NewRedactor(name).Redact(name) != name
 }
 
 // looksLikePath reports whether name is probably meant as flock's lock file.

@@ -111,6 +111,7 @@ func (r *reader) Inspect(ctx context.Context, name string) (driver.Record, error
 		var record driver.Record
 		record, err = in.Inspect(ctx, name)
 		if err == nil {
+			r.allowName(name, record)
 			return record, nil
 		}
 	}
@@ -123,7 +124,11 @@ func (r *reader) List(ctx context.Context, prefix string) iter.Seq2[driver.Recor
 		if err == nil {
 			var record driver.Record
 			for record, err = range in.List(ctx, prefix) {
-				if err != nil || !yield(record, nil) {
+				if err != nil {
+					break
+				}
+				r.allowName(record.Name, record)
+				if !yield(record, nil) {
 					break
 				}
 			}
@@ -131,6 +136,13 @@ func (r *reader) List(ctx context.Context, prefix string) iter.Seq2[driver.Recor
 		if err := r.check(err); err != nil {
 			yield(driver.Record{}, err)
 		}
+	}
+}
+
+// allowName calls globals.allowName if a name is in use. A free name may be anything that the user has typed.
+func (r *reader) allowName(name string, record driver.Record) {
+	if len(record.Holds) > 0 || record.Waiters > 0 {
+		r.g.allowName(name)
 	}
 }
 

@@ -31,7 +31,9 @@ func (r *reader) Result(ctx context.Context, name string) (result driver.Result,
 	if err == nil {
 		result, err = store.Result(ctx, name)
 	}
-	if err != nil && r.check(err) == nil {
+	if err == nil {
+		r.g.allowName(name)
+	} else if r.check(err) == nil {
 		return driver.Result{}, driver.ErrNotHeld
 	}
 	return result, r.check(err)
@@ -43,7 +45,11 @@ func (r *reader) ListResults(ctx context.Context, prefix string) iter.Seq2[drive
 		if err == nil {
 			var result driver.Result
 			for result, err = range store.ListResults(ctx, prefix) {
-				if err != nil || !yield(result, nil) {
+				if err != nil {
+					break
+				}
+				r.g.allowName(result.Name)
+				if !yield(result, nil) {
 					break
 				}
 			}

@@ -39,11 +39,71 @@ var (
 
 // Redactor removes passwords from text. It replaces a password only together with its delimiters: replacing a password
 // such as "postgres" everywhere would garble messages, and so reveal it. A nil Redactor knows only well-formed URLs.
-type Redactor struct{ typed func() *strings.Replacer }
+// It is safe for concurrent use.
+type Redactor struct {
+	mu     sync.Mutex
+	inputs []string
+	typed  *strings.Replacer // for inputs; nil until it is needed, since most runs print nothing
+}
 
 // NewRedactor returns a Redactor for the passwords in inputs, which are arguments and values of variables.
 func NewRedactor(inputs ...string) *Redactor {
-	return &Redactor{sync.OnceValue(func() *strings.Replacer { return replacer(inputs) })} // most runs print nothing
+	return &Redactor{inputs: slices.Clone(inputs)}
+}
+
+// partsOfNames has the matches of urlPassword in the names that were passed to Allow. All Redactors share it, since
+// [Fit] and [Table] have none.
+var partsOfNames = struct {
+	sync.Mutex
+	has map[string]bool
+}{has: map[string]bool{}}
+
+// maxPartsOfNames bounds the memory of a command that watches a backend. Its next poll adds the current names again.
+const maxPartsOfNames = 100_000
+
+// Allow says that name contains no password, even if it looks so, as docker://nginx:1.25@sha256:ab does. Neither does
+// an input with which it begins.
+func (r *Redactor) Allow(name string) {
+	if r == nil {
+		return
+	}
+	r.mu.Lock()
+	before := len(r.inputs)
+	r.inputs = slices.DeleteFunc(r.inputs, func(input string) bool { return strings.HasPrefix(name, input) })
+	if len(r.inputs) < before {
+		r.typed = nil
+	}
+	r.mu.Unlock()
+
+	if !strings.Contains(name, "://") {
+		return
+	}
+	partsOfNames.Lock()
+	defer partsOfNames.Unlock()
+	if len(partsOfNames.has) >= maxPartsOfNames {
+		clear(partsOfNames.has)
+	}
+	for _, encode := range encodings {
+		for _, match := range urlPassword.FindAllString(encode(name), -1) {
+			partsOfNames.has[match] = true
+		}
+	}
+}
+
+func isPartOfName(match string) bool {
+	partsOfNames.Lock()
+	defer partsOfNames.Unlock()
+	return partsOfNames.has[match]
+}
+
+// maskTyped masks the passwords of the inputs.
+func (r *Redactor) maskTyped(text string) string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.typed == nil {
+		r.typed = replacer(r.inputs)
+	}
+	return r.typed.Replace(text)
 }
 
 func replacer(inputs []string) *strings.Replacer {
@@ -107,11 +167,12 @@ var encodings = []func(string) string{
 // Redact returns text with its passwords masked.
 func (r *Redactor) Redact(text string) string {
 	if r != nil {
-		text = r.typed().Replace(text)
+		text = r.maskTyped(text)
 	}
 	return urlPassword.ReplaceAllStringFunc(text, func(match string) string {
 		m := urlPassword.FindStringSubmatch(match)
-		if m[2] == "password" { // the placeholder in help texts
+		isPlaceholder := m[2] == "password" // in help texts
+		if isPlaceholder || isPartOfName(match) {
 			return match
 		}
 		return m[1] + mask + "@"
