@@ -49,6 +49,7 @@ try() {
 	[ ! -f "$saved" ] || cp "$saved" "$program"
 	found=$(violations)
 	if [ -z "$found" ]; then
+		printf 'no saved program finds it, searching for %s: ' "$limit"
 		rm -f "$program"
 		# shellcheck disable=SC2046 # a list
 		simulate faulty -test.run '^TestSearch$' -from 1 -for "$limit" -shrink "$limit" -save "$program" \

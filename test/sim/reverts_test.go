@@ -4,6 +4,7 @@ package sim
 // here replay those programs. scripts/reverts.sh verifies that each fails with its patch, and saves new ones.
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"os/exec"
@@ -29,7 +30,7 @@ func TestKnownFaults(t *testing.T) {
 			if err != nil {
 				t.Fatalf("%v; make reverts saves a program for each patch", err)
 			}
-			if failures := replayUnderSeeds(t, b, p); len(failures) > 0 {
+			if failures := replayUnderSeeds(t.Context(), t, b, p); len(failures) > 0 {
 				t.Errorf("VIOLATION: %d of %d seeds fail, first %s", len(failures), replaySeeds, failures[0])
 			}
 		})
@@ -60,9 +61,12 @@ func patches(t *testing.T) []string {
 	return paths
 }
 
-// replayUnderSeeds runs p under its own seed and the following ones, and describes each run that fails.
-func replayUnderSeeds(t *testing.T, b *backend, p *workload.Program) (failures []string) {
+// replayUnderSeeds runs p under its own seed and the following ones, until ctx ends, and describes each run that fails.
+func replayUnderSeeds(ctx context.Context, t *testing.T, b *backend, p *workload.Program) (failures []string) {
 	for i := range uint64(replaySeeds) {
+		if ctx.Err() != nil {
+			break
+		}
 		reseeded := *p
 		reseeded.Seed += i
 		r := runAndCollect(t, b, &reseeded, logNothing)
@@ -75,7 +79,13 @@ func replayUnderSeeds(t *testing.T, b *backend, p *workload.Program) (failures [
 
 // saveIfBest writes p to the file that -save names, if it fails under more seeds than the programs before it.
 func (s *search) saveIfBest(t *testing.T, p *workload.Program) {
-	failures := len(replayUnderSeeds(t, s.backend, p))
+	ctx, cancel := context.WithTimeout(t.Context(), *shrinkFlag)
+	defer cancel()
+	failures := len(replayUnderSeeds(ctx, t, s.backend, p))
+	if ctx.Err() != nil {
+		fmt.Printf("the program of the seed %d fails, but is too slow to replay under %d seeds\n", p.Seed, replaySeeds)
+		return
+	}
 	if failures <= s.savedFailures {
 		return
 	}
