@@ -3,6 +3,7 @@
 package main
 
 import (
+	"fmt"
 	"strings"
 	"syscall"
 	"testing"
@@ -91,5 +92,40 @@ func TestBackendThatFallsSilentEndsAListing(t *testing.T) {
 				t.Errorf("exit code %d, want 69", code)
 			}
 		})
+	}
+}
+
+// A lock of stored format 1 is a hash, so the doctor has to look at every hash of the application.
+func TestDoctorRunsNoScriptForEachHashOfAnApplication(t *testing.T) {
+	t.Parallel()
+	server := redistest.Start(t)
+	s := onRedis(t, server)
+	scriptsOfDoctor := func() int { // Scripts are merged, but each calls TYPE.
+		server.Do("CONFIG", "RESETSTAT")
+		s.expect(0, "", "doctor")
+		_, calls, _ := strings.Cut(server.Do("INFO", "commandstats"), "cmdstat_type:calls=")
+		n := 0
+		fmt.Sscanf(calls, "%d", &n)
+		return n
+	}
+
+	before := scriptsOfDoctor()
+	server.Do("EVAL", `for i = 1, 3000 do
+		redis.call('HSET', 'session:' .. i, 'user', i)
+		if i % 2 == 0 then redis.call('EXPIRE', 'session:' .. i, 3600) end
+	end`, "0")
+	if after := scriptsOfDoctor(); before == 0 || after > 2*before {
+		t.Errorf("the doctor calls TYPE %d times beside 3,000 hashes, and %d times without them", after, before)
+	}
+
+	// Small and large locks are still found.
+	for _, otherFields := range []string{"0", "500"} {
+		server.Do("EVAL", `redis.call('DEL', 'old')
+			redis.call('HSET', 'old', '0f0f0f0f-0000-4000-8000-000000000000:1:kept', 1)
+			for i = 1, tonumber(ARGV[1]) do redis.call('HSET', 'old', i, 1) end
+			redis.call('EXPIRE', 'old', 3600)`, "0", otherFields)
+		if out := s.expect(2, "", "doctor"); !strings.Contains(out, "stored format 1") {
+			t.Errorf("a minimum hold beside %s other fields is not found:\n%s", otherFields, out)
+		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -43,7 +44,7 @@ type migrator struct {
 
 // scanOwnKeys migrates the keys that begin with pawl_.
 func (m *migrator) scanOwnKeys(ctx context.Context) error {
-	return m.scan(ctx, keyPrefix, "", func(key string) ([]migration.Item, error) {
+	migrate := func(key string) ([]migration.Item, error) {
 		if name, ok := m.nameOf(tokenPrefix, key); ok {
 			return m.floor(ctx, key, name, m.Tokens(name))
 		}
@@ -60,19 +61,40 @@ func (m *migrator) scanOwnKeys(ctx context.Context) error {
 			return m.floor(ctx, key, "", []string{m.Own + "clock"})
 		}
 		return nil, nil
-	})
+	}
+	return m.Server.Scan(ctx, keyPrefix, "", func(keys []string) error { return m.each(ctx, keys, migrate) })
 }
 
 // scanLocks migrates mutexes and read-write locks, whose keys look like any hash of the application.
 func (m *migrator) scanLocks(ctx context.Context) error {
-	return m.scan(ctx, m.Prefix, "hash", func(key string) ([]migration.Item, error) {
-		name := strings.TrimPrefix(key, m.Prefix)
-		current := strings.HasPrefix(key, m.Own+"{") || strings.HasPrefix(key, "pawl:{")
-		if name == "" || current || strings.HasPrefix(key, lockPrefix) {
-			return nil, nil
-		}
-		return m.holds(ctx, name, "hash", key)
+	return m.Server.Scan(ctx, m.Prefix, "hash", func(keys []string) error {
+		keys = slices.DeleteFunc(keys, func(key string) bool {
+			current := strings.HasPrefix(key, m.Own+"{") || strings.HasPrefix(key, "pawl:{")
+			return key == m.Prefix || current || strings.HasPrefix(key, lockPrefix)
+		})
+		return m.each(ctx, m.possibleLocks(ctx, keys), func(key string) ([]migration.Item, error) {
+			return m.holds(ctx, strings.TrimPrefix(key, m.Prefix), "hash", key)
+		})
 	})
+}
+
+// maxFieldsRead is the size of the largest hash whose fields possibleLocks transfers.
+const maxFieldsRead = 128
+
+// possibleLocks leaves out most hashes in which oldholds.lua would find nothing: those without a TTL, and small ones with
+// neither a result nor a hold, whose ID has a hyphen and a colon. That takes three round trips instead of one for each.
+func (m *migrator) possibleLocks(ctx context.Context, keys []string) []string {
+	keys = m.Server.Select(ctx, keys, "PTTL", func(ttl wire.Reply) bool { return ttl.Int() > 0 })
+	large := m.Server.Select(ctx, keys, "HLEN", func(size wire.Reply) bool { return size.Int() > maxFieldsRead })
+	small := slices.DeleteFunc(slices.Clone(keys), func(key string) bool { return slices.Contains(large, key) })
+	return append(large, m.Server.Select(ctx, small, "HKEYS", func(fields wire.Reply) bool {
+		for field := range fields.All {
+			if name := field.String(); name == "done" || strings.Contains(name, "-") && strings.Contains(name, ":") {
+				return true
+			}
+		}
+		return false
+	})...)
 }
 
 // nameOf returns the name that a derived key belongs to, if it has the driver's prefix.
@@ -82,25 +104,22 @@ func (m *migrator) nameOf(prefix, key string) (string, bool) {
 	return name, derived && ours && name != "" && (!m.Server.Sharded() || server.OneSlot(main))
 }
 
-// scan calls migrate for several keys at a time, and stops after the first error.
-func (m *migrator) scan(ctx context.Context, prefix, keyType string,
-	migrate func(key string) ([]migration.Item, error)) error {
-	return m.Server.Scan(ctx, prefix, keyType, func(keys []string) error {
-		var failed atomic.Pointer[error]
-		task.Each(keys, wire.MaxInFlight, func(_ int, key string) {
-			if failed.Load() != nil {
-				return
-			}
-			items, err := migrate(key)
-			m.reportOnce(key, items)
-			if err != nil {
-				failed.CompareAndSwap(nil, new(fmt.Errorf("key %q: %w", key, err)))
-			} else {
-				progress.Report(ctx)
-			}
-		})
-		return *cmp.Or(failed.Load(), new(error))
+// each calls migrate for several keys at a time, and stops after the first error.
+func (m *migrator) each(ctx context.Context, keys []string, migrate func(key string) ([]migration.Item, error)) error {
+	var failed atomic.Pointer[error]
+	task.Each(keys, wire.MaxInFlight, func(_ int, key string) {
+		if failed.Load() != nil {
+			return
+		}
+		items, err := migrate(key)
+		m.reportOnce(key, items)
+		if err != nil {
+			failed.CompareAndSwap(nil, new(fmt.Errorf("key %q: %w", key, err)))
+			return
+		}
+		progress.Report(ctx)
 	})
+	return *cmp.Or(failed.Load(), new(error))
 }
 
 func (m *migrator) reportOnce(key string, items []migration.Item) {

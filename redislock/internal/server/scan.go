@@ -120,6 +120,35 @@ func (s *Server) WithoutField(ctx context.Context, keys []string, field string) 
 	return rest
 }
 
+// Select sends a command for each key, in one round trip, and returns the keys whose reply matches or is an error. The
+// keys should be on one node.
+func (s *Server) Select(ctx context.Context, keys []string, command string, matches func(wire.Reply) bool) []string {
+	if len(keys) == 0 {
+		return nil
+	}
+
+	var cmds []wire.Command
+	for _, key := range keys {
+		cmds = append(cmds, wire.Command{Name: command, Keys: []string{key}})
+	}
+	results := s.readAtNode(ctx, cmds)
+	if len(results) < len(cmds) {
+		return keys
+	}
+
+	if results[0].Err == nil {
+		progress.Report(ctx)
+	}
+
+	var selected []string
+	for i, r := range results {
+		if r.Err != nil || matches(r.Reply) {
+			selected = append(selected, keys[i])
+		}
+	}
+	return selected
+}
+
 // readAtNode sends commands whose keys should be on one node. It uses one pipeline, since a script cannot span the slots
 // of a cluster. If that fails as a whole, the only result is the error.
 func (s *Server) readAtNode(ctx context.Context, cmds []wire.Command) []wire.Result {
