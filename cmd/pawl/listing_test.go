@@ -15,16 +15,18 @@ import (
 
 // startLargeRedis starts a Redis with keys of an application, behind a proxy. A scan takes a round trip of 100 ms for
 // each 1,000 keys.
-func startLargeRedis(t *testing.T, keys string, args ...string) *testkit.Proxy {
+func startLargeRedis(t *testing.T, keys int, args ...string) *testkit.Proxy {
 	server := redistest.Start(t, args...)
-	server.Do("EVAL", "for i = 1, tonumber(ARGV[1]) do redis.call('SET', 'session:' .. i, '') end", "0", keys)
+	for batch := range keys / 2000 {
+		server.Do("EVAL", "for i = 1, 2000 do redis.call('SET', ARGV[1] .. i, '') end", "0", fmt.Sprint("session:", batch, ":"))
+	}
 	proxy := testkit.StartProxy(t, server.Addr)
 	proxy.Delay(50 * time.Millisecond)
 	return proxy
 }
 
 // A scan of manyKeys takes 4 s at least.
-const manyKeys, shortTimeout = "40000", "--store-timeout=3s"
+const manyKeys, shortTimeout = 40_000, "--store-timeout=3s"
 
 func TestListingOutlastsTheStoreTimeout(t *testing.T) {
 	t.Parallel()
@@ -63,7 +65,7 @@ func TestListingOfAQuorumOutlastsTheStoreTimeout(t *testing.T) {
 
 func TestSlowListingShowsProgressAndEndsAtCtrlC(t *testing.T) {
 	t.Parallel()
-	proxy := startLargeRedis(t, "200000")
+	proxy := startLargeRedis(t, 200_000)
 	proxy.Delay(250 * time.Millisecond) // A scan takes longer than the test waits for an exit.
 	for _, command := range []string{"ls", "jobs", "doctor", "migrate", "ls --watch", "top --once"} {
 		t.Run(command, func(t *testing.T) {
@@ -83,7 +85,7 @@ func TestBackendThatFallsSilentEndsAListing(t *testing.T) {
 	for _, command := range []string{"ls", "jobs", "migrate"} {
 		t.Run(command, func(t *testing.T) {
 			t.Parallel()
-			proxy := startLargeRedis(t, "100000")
+			proxy := startLargeRedis(t, 100_000)
 			terminal := onURL(t, "redis://"+proxy.Addr).on("pawl", command, "--store-timeout=2s")
 			terminal.await("responses: ")
 			proxy.Block(testkit.Down, true)
