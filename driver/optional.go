@@ -121,6 +121,10 @@ type HeldBy struct {
 	// Foreign is set by Inspect and List if the entry has the form of neither pawl's holds nor a known library's. In a
 	// shared layout it may then be an application's data, so operators are warned before a force-release.
 	Foreign bool
+
+	// Refusal is set by Inspect and List if the entry is no lock, but blocks the name. It is the ErrInvalid with which
+	// Release refuses to delete it, so operators are offered no force-release.
+	Refusal error
 }
 
 // Incarnated is an optional interface that detects restarts. A quorum needs it: a member that restarted empty has

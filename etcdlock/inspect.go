@@ -31,7 +31,7 @@ const (
 // heldBy describes a holder or waiter. Another client's, and a minimum hold, have no token.
 func heldBy(name string, q *queue, e *entry) driver.HeldBy {
 	h := driver.HeldBy{Hold: driver.Hold{Kind: e.kind(), Name: name, ID: q.idOf(e), Token: e.token(),
-		Permits: e.permits}, Foreign: e.isForeign()}
+		Permits: e.permits}, Foreign: e.isForeign(), Refusal: e.checkIsLock()}
 	if h.ID != e.id {
 		h.Token = 0
 	}

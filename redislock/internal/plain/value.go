@@ -89,6 +89,9 @@ func (d *Driver) Inspect(ctx context.Context, name string) (driver.Record, error
 		held.Who.Label = "a minimum hold"
 	}
 	held.Foreign = strings.HasPrefix(held.ID, valueForeign) && held.Who.Label == ""
+	if strings.HasPrefix(held.ID, valueForeign) && held.Remaining < 0 { // as in release.lua
+		held.Refusal = invalid("%s", server.NeverExpires)
+	}
 	out.Holds = append(out.Holds, held)
 	return out, nil
 }

@@ -96,6 +96,9 @@ func chooseHold(t target, i pawl.Info, token string, in io.Reader, out io.Writer
 	}
 
 	h := i.Holders[0]
+	if h.Refusal != nil {
+		return none, refusal(t, i.Name, h)
+	}
 	if !isTerminal(in) || len(i.Holders) > 1 {
 		return none, &failure{code: exitUsage,
 			text: fmt.Sprintf("%q: %s. %sTo force-release this hold, run%s:", i.Name, heldBy(i.Holders), dataWarning(h),
@@ -114,16 +117,24 @@ func chooseHold(t target, i pawl.Info, token string, in io.Reader, out io.Writer
 }
 
 // noSuchToken is the error for a token that no hold of i shows. A Redlock often cannot tell the token of a hold.
-func noSuchToken(t target, i pawl.Info, token string) *failure {
+func noSuchToken(t target, i pawl.Info, token string) error {
 	at := slices.IndexFunc(i.Holders, func(h pawl.Holder) bool { return h.Token == 0 })
 	if at < 0 {
 		return &failure{code: exitConflict,
 			text: fmt.Sprintf("%q: no hold has the token %s: %s", i.Name, field(token), heldBy(i.Holders))}
 	}
+	if h := i.Holders[at]; h.Refusal != nil {
+		return refusal(t, i.Name, h)
+	}
 	return &failure{code: exitConflict,
 		text: fmt.Sprintf("%q: %s. %sThe backend shows no token for this hold. If it is the one you mean, run%s:", i.Name,
 			heldBy(i.Holders[at:at+1]), dataWarning(i.Holders[at]), passwordNote(t)),
 		hint: unlockCommand(t, i.Name, i.Holders[at])}
+}
+
+// refusal is the error for a hold that the backend would refuse to force-release.
+func refusal(t target, name string, h pawl.Holder) error {
+	return t.failure(fmt.Errorf("%q cannot be force-released: %w", name, h.Refusal))
 }
 
 // dataWarning returns a sentence and a space if h may be an application's data, and otherwise "".
