@@ -3,6 +3,7 @@
 package main
 
 import (
+	"bufio"
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
@@ -136,6 +137,71 @@ func TestServeForceReleases(t *testing.T) {
 	page.wantErr(`reason="it hangs"`)
 	if strings.Contains(page.err.String(), "hunter2") || strings.Contains(page.err.String(), "s3cret") {
 		t.Error("a password was printed")
+	}
+}
+
+func TestServeLocksOutARemovedUser(t *testing.T) {
+	t.Parallel()
+	s := onFiles(t)
+	hash, err := bcrypt.GenerateFromPassword([]byte("s3cret"), bcrypt.MinCost)
+	if err != nil {
+		t.Fatal(err)
+	}
+	allow := func(users ...string) {
+		var text []byte
+		for _, user := range users {
+			text = fmt.Appendf(text, "%s:%s\n", user, hash)
+		}
+		if err := os.WriteFile(s.path("users"), text, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	allow("ann", "bob")
+	_, at := s.serve("--auth-file", "users", "--allow-unlock")
+	stream := func(user string) *bufio.Reader {
+		r, _ := http.NewRequest("GET", at+"live", nil)
+		r.SetBasicAuth(user, "s3cret")
+		resp, err := (&http.Client{Timeout: testkit.Timeout}).Do(r)
+		if err != nil || resp.StatusCode != http.StatusOK {
+			t.Fatalf("the stream of %s: %v, %v", user, resp, err)
+		}
+		t.Cleanup(func() { resp.Body.Close() })
+		return bufio.NewReader(resp.Body)
+	}
+	anns, bobs := stream("ann"), stream("bob")
+
+	allow("ann")
+	if code, _ := request(t, at+"break", "bob", "s3cret", url.Values{}); code != http.StatusUnauthorized {
+		t.Errorf("a removed user gets the status %d", code)
+	}
+	if _, err := io.ReadAll(bobs); err != nil {
+		t.Fatalf("the stream of a removed user does not end: %v", err)
+	}
+
+	s.hold(holds, "--reason", "afterwards")
+	for line := ""; !strings.Contains(line, "afterwards"); {
+		line, err = anns.ReadString('\n')
+		if err != nil {
+			t.Fatalf("the stream of another user has ended: %v", err)
+		}
+	}
+}
+
+// A pipe can be read only once.
+func TestServeKeepsTheLoginsOfAPipe(t *testing.T) {
+	t.Parallel()
+	s := onFiles(t)
+	hash, err := bcrypt.GenerateFromPassword([]byte("s3cret"), bcrypt.MinCost)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := syscall.Mkfifo(s.path("users"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	go os.WriteFile(s.path("users"), fmt.Appendf(nil, "ann:%s\n", hash), 0o600) // pawl serve reports a failure.
+	_, at := s.serve("--auth-file", "users")
+	if code, text := request(t, at, "ann", "s3cret", nil); code != http.StatusOK {
+		t.Errorf("%d %s", code, text)
 	}
 }
 

@@ -44,8 +44,9 @@ the others keep working. With several backends, the file of --password-file has
 a line NAME=PASSWORD for each one that needs a password.
 
 By default every user of this machine can read the page, and nobody else.
---auth-file requires a login; --allow-unlock lets logged-in users force-release
-locks, and rerun, pause and resume jobs.
+--auth-file requires a login, and a change of that file takes effect at once.
+--allow-unlock lets logged-in users force-release locks, and rerun, pause and
+resume jobs.
 
 /locks.json and /jobs.json have the same data, and /metrics is for Prometheus.`,
 		Example: `  pawl serve
@@ -70,10 +71,11 @@ func serve(ctx context.Context, g *globals, o *serveOptions, args []string) erro
 	if o.allowUnlock && o.logins == "" {
 		return usage("--allow-unlock needs --auth-file: force-releasing requires a login")
 	}
-	var users logins
+	o.page.Logger = g.log.logger()
+	var users *loginFile
 	if o.logins != "" {
 		var err error
-		users, err = readLogins(o.logins)
+		users, err = openLogins(o.logins, o.page.Logger)
 		if err != nil {
 			return usage("--auth-file: %v", err)
 		}
@@ -107,7 +109,6 @@ func serve(ctx context.Context, g *globals, o *serveOptions, args []string) erro
 	if o.allowUnlock {
 		o.page.Breaker = func(r *http.Request) string { user, _, _ := r.BasicAuth(); return user }
 	}
-	o.page.Logger = g.log.logger()
 	page := admin.New(&o.page, stores...)
 	defer page.Close()
 	srv := &http.Server{Handler: limitURL(page), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: time.Minute,
