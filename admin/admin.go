@@ -129,7 +129,7 @@ func (p *Page) route(w http.ResponseWriter, r *http.Request) {
 // ready reports whether any backend responds. One that fails must not take down the page that reports its failure.
 func (p *Page) ready(w http.ResponseWriter) {
 	for _, s := range p.board.Backends {
-		if st := s.State(); st.Err == nil && !st.LastSuccess.IsZero() {
+		if s.State().Available() {
 			w.Write([]byte("ok\n"))
 			return
 		}

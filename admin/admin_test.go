@@ -425,7 +425,7 @@ func TestBackendHangs(t *testing.T) {
 		}
 		time.Sleep(6 * time.Second)
 		s.wants("/", "bad: unavailable", "no response within 5 s", "Nothing is stuck in good", "1 held")
-		s.wants("/lock?store=bad&name=x", "Reading x")
+		s.wants("/lock?store=bad&name=x", "bad cannot be read, so the state of x is not known")
 		l.Unlock()
 		before := time.Now()
 		s.page.Close()

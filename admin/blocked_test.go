@@ -173,7 +173,7 @@ func TestHoldOfPawlAcquireIsAWarningWithItsExpiry(t *testing.T) {
 				s.t.Fatal(err)
 			}
 			defer s.replica(func(ctx context.Context, c *pawl.Client) { c.Mutex("deploy").Do(ctx, working(0)) })()
-			time.Sleep(5*time.Minute + 30*time.Second)
+			time.Sleep(6 * time.Minute)
 			if stuck {
 				s.wants("/", "deploy is stuck")
 				return

@@ -50,15 +50,16 @@ func (p *timeline) node() g.Node {
 func (s *pageData) queue() g.Node {
 	out := nodes{id("queue"), class("rows")}
 	var p *timeline
-	if s.Row != nil {
+	if s.Row != nil && s.Current {
 		p = s.Timeline(s.Row.Lock)
 	}
 	if p == nil {
 		return el("div", out...)
 	}
 	hidden := attr("aria-hidden", "true")
-	row := func(kind, position string, who, age g.Node, shapes ...g.Node) g.Node {
-		return el("tr", flag(kind != "", "class", kind), el("td", class("place"), text(position)),
+	shared := len(s.Row.Holds) > 1
+	row := func(attrs g.Node, position string, who, age g.Node, shapes ...g.Node) g.Node {
+		return el("tr", attrs, el("td", class("place"), text(position)),
 			el("td", class("who"), who), el("td", class("age"), age),
 			el("td", class("time"), svg(30, append(nodes{hidden}, shapes...)...)))
 	}
@@ -71,24 +72,47 @@ func (s *pageData) queue() g.Node {
 		if s.Row.UsualHold > 0 {
 			usual = s.HoldTime(s.Row.UsualHold)
 		}
-		body = append(body, row("", "earlier", bold(holds), usual, p.past(7, 14)))
+		body = append(body, row(none(), "earlier", bold(holds), usual, p.past(7, 14)))
 	}
-	kind := ""
-	if s.Row.Severity == watch.Stuck {
-		kind = "stuck"
+	shown := p.Current
+	if s.Query.Get("holders") != "all" {
+		shown = shown[:min(len(shown), rows)]
 	}
-	for _, b := range p.Current[:min(len(p.Current), 20)] {
-		body = append(body, row(kind, "holder", who(b.Who), s.Ago(b.Who.Since), rect(b, 5, 20, class("has"))))
+	for i, b := range shown {
+		attrs := nodes{id(elementID(s.Backend, b.Who.ID)), flag(s.Row.Severity == watch.Stuck, "class", "stuck")}
+		holder := who(b.Who)
+		if shared {
+			holder = s.oneOfSeveral(&s.Row.Holds[i])
+		}
+		body = append(body, row(attrs, "holder", holder, s.Ago(b.Who.Since), rect(b, 5, 20, class("has"))))
 	}
 	for i, w := range s.Row.Queue {
-		body = append(body, row("", fmt.Sprint(i+1), who(w), s.Ago(w.Since),
+		body = append(body, row(none(), fmt.Sprint(i+1), who(w), s.Ago(w.Since),
 			el("g", class("waits"), waits(p.bar(w, w.Since, p.to), 13))))
 	}
-	return el("div", append(out, el("table", class("queue"), attr("aria-label", "Queue"),
+
+	more := when(len(shown) < len(p.Current), func() g.Node {
+		return el("p", text(fmt.Sprintf("%d of %d holders. ", len(shown), len(p.Current))),
+			anchor(s.To("lock", s.Row.Lock, "")+"&holders=all", text("Show all")))
+	})
+	kind := "queue"
+	if shared {
+		kind += " shared"
+	}
+	return el("div", append(out, el("table", class(kind), attr("aria-label", "Queue"),
 		el("thead", el("tr", el("th", class("place"), text("Position")), el("th", class("who"), text("Who")),
 			el("th", class("age"), text("For")),
 			el("th", class("time"), svg(16, hidden, p.ticks())))),
-		el("tbody", body...)))...)
+		el("tbody", body...)), more)...)
+}
+
+// oneOfSeveral describes a holder of a semaphore or a read lock, and offers to force-release it alone.
+func (s *pageData) oneOfSeveral(h *watch.Hold) g.Node {
+	about := nodes{who(h.Holder), note(h.Holder), el("br"), text(h.IdentifierName() + " "), code(h.Identifier())}
+	if h.Liveness(s.At) == watch.Overdue {
+		about = append(about, text(", "), bold("not renewed"))
+	}
+	return el("div", el("p", about), el("p", class("actions"), s.forceReleaseButton(s.Row.Lock, h)))
 }
 
 // who names a holder or waiter in a table.
@@ -104,22 +128,40 @@ func (s *pageData) more() g.Node {
 				el("th", class("end"), text("Ended")))),
 			el("tbody", g.Map(s.History(), func(p watch.Past) g.Node {
 				return el("tr", el("td", text(s.Clock(p.From))), el("td", who(p.Who)),
-					el("td", class("age"), s.Took(p)), el("td", text(watch.Plain(p.End))))
+					el("td", class("age"), s.Took(p)), el("td", class("end"), text(watch.Plain(p.End))))
 			})))}
 	}
 	out = append(out, el("section", before...))
-	if s.Row != nil && s.Row.Oldest() != nil {
-		out = append(out, el("section", el("h2", text("Force-release from a terminal")),
-			dataWarning(s.Row.Oldest()),
-			el("pre", text(s.UnlockCommand(s.Row.Lock, s.Row.Oldest()))),
-			when(s.Backend.URL == "", func() g.Node {
-				return el("p",
-					text("Add --backend with the URL of "+s.Backend.Name))
-			})))
+	if s.Current && s.Row != nil && s.Row.Oldest() != nil && s.Row.Oldest().Refusal == nil {
+		out = append(out, s.unlockCommand(s.Row.Oldest()))
 	}
 	return el("div", out...)
 }
 
+// unlockCommand offers the force-release of the oldest hold as a command.
+func (s *pageData) unlockCommand(h *watch.Hold) g.Node {
+	return el("section", class("command"), el("h2", text("Force-release from a terminal")),
+		dataWarning(h),
+		el("pre", text(s.UnlockCommand(s.Row.Lock, h))),
+		when(len(s.Row.Holds) > 1, func() g.Node {
+			return el("p", text("This is for the oldest holder. For another, pass its "+h.IdentifierName()+" from the queue"))
+		}),
+		when(s.Backend.URL == "", func() g.Node { return el("p", text("Add --backend with the URL of "+s.Backend.Name)) }))
+}
+
 func (s *pageData) formError() g.Node {
 	return when(s.FormError != "", func() g.Node { return el("p", class("danger"), attr("role", "alert"), bold(s.FormError)) })
+}
+
+// question is the heading of a dialog. It names the action, the lock or job, and its backend.
+func (s *pageData) question(action string) g.Node {
+	return nodes{text(action + " "), code(watch.Abbreviate(s.Name)), text(" in " + s.Backend.Name + "?")}
+}
+
+// confirmButtons ends a dialog. While the page has no current state, the script disables the action and says why.
+func confirmButtons(back, action string) g.Node {
+	return nodes{
+		el("p", id("unknown"), class("danger"), attr("role", "alert"), attr("hidden"),
+			bold("Wait until the present state can be read.")),
+		el("p", class("actions"), button(back, "Cancel"), text(" "), el("button", class("break"), text(action)))}
 }

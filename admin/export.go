@@ -1,11 +1,11 @@
 package admin
 
 import (
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 	"unicode"
@@ -16,7 +16,7 @@ import (
 	"github.com/pawl-lock/pawl/internal/command/watch"
 )
 
-// The schema of locks.json. Unknown times are omitted. Bytes of a name that are not valid UTF-8 become U+FFFD.
+// The schema of locks.json. Unknown times and counts are omitted. Bytes of a name that are not valid UTF-8 become U+FFFD.
 type (
 	listJSON struct {
 		At       time.Time     `json:"at"`
@@ -29,15 +29,15 @@ type (
 	}
 	backendJSON struct {
 		Name  string    `json:"name"`
-		Held  int       `json:"held"`
+		Held  *int      `json:"held,omitempty"` // a lower bound if Error is set
 		Seen  time.Time `json:"seen,omitzero"`
-		Error string    `json:"error,omitempty"`
+		Error string    `json:"error,omitempty"` // why its locks are missing or out of date
 	}
 	lockJSON struct {
 		Backend   string       `json:"store"`
 		Name      string       `json:"name"`
 		Kind      string       `json:"kind"`
-		State     string       `json:"state,omitempty"` // stuck, odd
+		State     string       `json:"state,omitempty"` // stuck, odd, unknown
 		Remark    string       `json:"remark,omitempty"`
 		Limit     int          `json:"limit,omitempty"`
 		UsualHold float64      `json:"usual_seconds,omitempty"`
@@ -59,6 +59,9 @@ type (
 	}
 )
 
+// stateUnknown is the state of a lock or a job of which only an old reading is known.
+const stateUnknown = "unknown"
+
 func holder(h pawl.Holder) holderJSON {
 	return holderJSON{ID: h.ID, Label: h.Label, Host: h.Host, PID: h.PID, Note: h.Note, Token: h.Token,
 		Permits: h.Permits, Since: h.Since}
@@ -67,11 +70,15 @@ func holder(h pawl.Holder) holderJSON {
 // json serves the data of the page, with the same query parameters.
 func (p *Page) json(w http.ResponseWriter, r *http.Request) {
 	s := p.pageData(r, overview)
-	a := listJSON{At: s.At, Stuck: s.Stuck, Waiting: s.Waiting, Total: len(s.Found), From: s.From, Locks: []lockJSON{}}
-	for _, x := range s.Backends {
-		st := s.States[x]
-		one := backendJSON{Name: x.Name, Held: s.Counts[x], Seen: st.LastSuccess}
-		if err := cmp.Or(st.Err, st.Unread); err != nil {
+	all := s.Whole
+	a := listJSON{At: s.At, Stuck: all.Stuck, Waiting: all.Waiting, Total: len(s.Found), From: s.From, Locks: []lockJSON{}}
+	for _, x := range all.Backends {
+		st, held := all.States[x], all.Counts[x]
+		one := backendJSON{Name: x.Name, Seen: st.LastSuccess}
+		if st.Shows(float64(held)) {
+			one.Held = &held
+		}
+		if err := st.LocksMissing(); err != nil {
 			one.Error = err.Error()
 		}
 		a.Backends = append(a.Backends, one)
@@ -80,6 +87,9 @@ func (p *Page) json(w http.ResponseWriter, r *http.Request) {
 		l := lockJSON{Backend: row.Backend.Name, Name: row.Name, Kind: row.Kind, State: row.Severity.String(),
 			Limit: row.Limit, Remark: row.Remark.At(s.At), UsualHold: row.UsualHold.Seconds(), Waiters: row.Waiters,
 			Holders: []holderJSON{}}
+		if row.Stale {
+			l.State = stateUnknown
+		}
 		for _, h := range row.Holds {
 			one := holder(h.Holder)
 			one.Until, one.Renewed = h.Until, h.Renewed
@@ -122,18 +132,18 @@ func escapeUnprintable(data []byte) (out []byte) {
 // package pawlotel.
 func (p *Page) metrics(w http.ResponseWriter) {
 	v := p.board.Peek()
-	type sums struct {
-		waiting, stuck, late int
-		first                float64
-	}
+	type sums struct{ waiting, stuck, late, first float64 }
 	all := map[*watch.Backend]*sums{}
-	for _, s := range p.board.Backends {
+	for _, s := range v.Backends {
 		all[s] = &sums{}
 	}
 	for _, r := range v.Rows {
+		if r.Stale {
+			continue
+		}
 		sum := all[r.Backend]
 		if !r.Standby && r.Waiters > 0 {
-			sum.waiting += r.Waiters
+			sum.waiting += float64(r.Waiters)
 			sum.first = max(sum.first, v.At.Sub(r.Queued).Seconds())
 		}
 		if r.Severity == watch.Stuck {
@@ -143,35 +153,38 @@ func (p *Page) metrics(w http.ResponseWriter) {
 			sum.late++
 		}
 	}
+
 	w.Header().Set("Content-Type", "text/plain; version=0.0.4; charset=utf-8")
-	for _, m := range []struct {
-		name, help string
-		of         func(*watch.Backend) any
-	}{
-		{"pawl_store_up", "Whether the backend can be read. It may still refuse locks.", func(s *watch.Backend) any {
-			if st := v.States[s]; st.Err != nil || st.LastSuccess.IsZero() {
-				return 0
+	gauge := func(name, help string, of func(*watch.Backend) (value float64, known bool)) {
+		fmt.Fprintf(w, "# HELP %s %s\n# TYPE %s gauge\n", name, help, name)
+		for _, s := range v.Backends {
+			if value, known := of(s); known {
+				fmt.Fprintf(w, "%s{store=\"%s\"} %s\n", name, labelEscaper.Replace(s.Name), strconv.FormatFloat(value, 'f', -1, 64))
 			}
-			return 1
-		}},
-		{"pawl_store_locks", "Locks that are held.", func(s *watch.Backend) any { return v.Counts[s] }},
-		{"pawl_store_waiting", "Waiters, not counting election candidates and the idle nodes of schedules.",
-			func(s *watch.Backend) any { return all[s].waiting }},
-		{"pawl_store_stuck", "Locks that keep callers waiting or turn them away, and do not change hands.",
-			func(s *watch.Backend) any { return all[s].stuck }},
-		{"pawl_store_unrenewed", "Locks whose holder did not renew in time.",
-			func(s *watch.Backend) any { return all[s].late }},
-		{"pawl_store_first_wait_seconds", "Age of the oldest waiter.",
-			func(s *watch.Backend) any { return all[s].first }},
-		{"pawl_store_jobs_unread", "Whether the backend responds, but some of its jobs cannot be read.",
-			func(s *watch.Backend) any { return oneIf(v.States[s].Err == nil && v.States[s].JobsUnread != nil) }},
-	} {
-		fmt.Fprintf(w, "# HELP %s %s\n# TYPE %s gauge\n", m.name, m.help, m.name)
-		for _, s := range p.board.Backends {
-			fmt.Fprintf(w, "%s{store=\"%s\"} %v\n", m.name, labelEscaper.Replace(s.Name), m.of(s))
 		}
 	}
-	writeJobMetrics(w, v.Jobs)
+	ofLocks := func(name, help string, of func(*watch.Backend) float64) {
+		gauge(name, help, func(s *watch.Backend) (float64, bool) { return of(s), v.States[s].Shows(of(s)) })
+	}
+
+	gauge("pawl_store_up", "Whether the backend can be read. It may still refuse locks.",
+		func(s *watch.Backend) (float64, bool) { return oneIf(v.States[s].Available()), true })
+	gauge("pawl_store_listed", "Whether all locks are known. If not, their gauges are lower bounds, and absent instead of 0.",
+		func(s *watch.Backend) (float64, bool) { return oneIf(v.States[s].LocksMissing() == nil), true })
+	ofLocks("pawl_store_locks", "Locks that are held.", func(s *watch.Backend) float64 { return float64(v.Counts[s]) })
+	ofLocks("pawl_store_waiting", "Waiters, not counting election candidates and the idle nodes of schedules.",
+		func(s *watch.Backend) float64 { return all[s].waiting })
+	ofLocks("pawl_store_stuck", "Locks that keep callers waiting or turn them away, and do not change hands.",
+		func(s *watch.Backend) float64 { return all[s].stuck })
+	ofLocks("pawl_store_unrenewed", "Locks whose holder did not renew in time.",
+		func(s *watch.Backend) float64 { return all[s].late })
+	ofLocks("pawl_store_first_wait_seconds", "Age of the oldest waiter.", func(s *watch.Backend) float64 { return all[s].first })
+	gauge("pawl_store_jobs_unread", "Whether the backend responds, but some of its jobs cannot be read.",
+		func(s *watch.Backend) (float64, bool) {
+			st := v.States[s]
+			return oneIf(st.Err == nil && st.JobsUnread != nil), !st.ListsJobs()
+		})
+	writeJobMetrics(w, v)
 }
 
 var labelEscaper = strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`)

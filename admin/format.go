@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-	"unicode/utf8"
 
 	g "maragu.dev/gomponents"
 
@@ -14,11 +13,21 @@ import (
 	"github.com/pawl-lock/pawl/internal/command/watch"
 )
 
+// asOf returns the page for the parts that show an old reading. Their times are those of that reading, and stand still.
+func (s *pageData) asOf(read time.Time) *pageData {
+	old := *s
+	old.stopped = read
+	return &old
+}
+
+// now returns the time from which Ago and Left count.
+func (s *pageData) now() time.Time { return cmp.Or(s.stopped, s.At) }
+
 // Ago returns the time since t, which the browser keeps counting.
-func (s *pageData) Ago(t time.Time) g.Node { return s.span("since", t, s.At.Sub(t)) }
+func (s *pageData) Ago(t time.Time) g.Node { return s.span("since", t, s.now().Sub(t)) }
 
 // Left returns the time until t.
-func (s *pageData) Left(t time.Time) g.Node { return s.span("until", t, t.Sub(s.At)) }
+func (s *pageData) Left(t time.Time) g.Node { return s.span("until", t, t.Sub(s.now())) }
 
 // Span is d as a number and its unit.
 func (s *pageData) Span(d time.Duration) g.Node {
@@ -27,15 +36,18 @@ func (s *pageData) Span(d time.Duration) g.Node {
 }
 
 func (s *pageData) span(way string, t time.Time, d time.Duration) g.Node {
+	if !s.stopped.IsZero() {
+		return el("time", s.Span(d))
+	}
 	return el("time", attr("data-"+way, fmt.Sprint(t.UnixMilli())), when(!s.Live, func() g.Node { return s.Span(d) }))
 }
 
 // Clock returns the time of day, with the day if that is another one.
-func (s *pageData) Clock(t time.Time) string {
-	if t.YearDay() != s.At.YearDay() || t.Year() != s.At.Year() {
-		return t.Format("2 Jan 15:04")
-	}
-	return t.Format("15:04:05")
+func (s *pageData) Clock(t time.Time) string { return watch.Clock(t, s.At) }
+
+// ZonedClock is Clock with the server's time zone.
+func (s *pageData) ZonedClock(t time.Time) string {
+	return s.Clock(t.Local()) + t.Local().Format(" MST")
 }
 
 // Featured returns the lock that the summary is about, or nil.
@@ -51,27 +63,23 @@ func (s *pageData) Featured() *watch.Row {
 
 // Failed returns the failing backends that concern this page.
 func (s *pageData) Failed() []*watch.Backend {
-	return slices.DeleteFunc(slices.Clone(s.Backends), func(x *watch.Backend) bool {
-		return s.States[x].Err == nil || s.kind != overview && x != s.Backend
-	})
+	return slices.DeleteFunc(slices.Clone(s.Backends), func(x *watch.Backend) bool { return s.States[x].Err == nil })
 }
 
 // Available returns the names of the backends that respond, as an English list.
 func (s *pageData) Available() string {
 	var names []string
 	for _, x := range s.Backends {
-		if st := s.States[x]; st.Err == nil && !st.LastSuccess.IsZero() {
+		if s.States[x].Available() {
 			names = append(names, x.Name)
 		}
 	}
 	return and(names)
 }
 
-// Listed reports whether every available backend has been listed.
-func (s *pageData) Listed() bool {
-	return !slices.ContainsFunc(s.Backends, func(x *watch.Backend) bool {
-		return s.States[x].Err == nil && !s.States[x].Listed
-	})
+// HasAllLocks reports whether the rows are all locks that the page is about.
+func (s *pageData) HasAllLocks() bool {
+	return !slices.ContainsFunc(s.Backends, func(x *watch.Backend) bool { return s.States[x].LocksMissing() != nil })
 }
 
 func and(words []string) string {
@@ -119,22 +127,13 @@ func (s *pageData) Kind(l *watch.Lock) string {
 	return l.Kind
 }
 
-// Abbreviate escapes a name, and drops its middle if it is very long.
-func (s *pageData) Abbreviate(name string) string {
-	name = watch.Plain(name)
-	if r := []rune(name); len(r) > 160 {
-		return string(r[:100]) + "…" + string(r[len(r)-40:])
-	}
-	return name
-}
-
 // Split cuts a name in two. The second part stays visible when space is short.
 func (s *pageData) Split(name string) [2]string {
-	name = s.Abbreviate(name)
+	name = watch.Abbreviate(name)
 	at := strings.LastIndexAny(strings.TrimRight(name, ":/."), ":/.") + 1
-	if utf8.RuneCountInString(name[at:]) > 24 {
+	if len(name[at:]) > 24 { // in bytes, since a Chinese character is about as wide as two letters
 		r := []rune(name)
-		at = len(string(r[:len(r)-12]))
+		at = len(string(r[:max(0, len(r)-12)]))
 	}
 	return [2]string{name[:at], name[at:]}
 }

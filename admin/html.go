@@ -82,7 +82,7 @@ func (s *pageData) document() g.Node {
 				return el("noscript", el("meta", attr("http-equiv", "refresh"), attr("content", "5")))
 			}),
 		),
-		el("body",
+		el("body", flag(s.hasSeveralBackends(), "class", "several"),
 			el("header", anchor(".", class("home"), text("pawl")), s.backends(), s.fresh(),
 				el("button", id("pause"), attr("aria-pressed", "false"), attr("hidden"), text("Freeze "),
 					el("kbd", text("f")))),
@@ -97,13 +97,9 @@ func (s *pageData) title() g.Node { return el("title", id("title"), text(s.Title
 
 func (s *pageData) backends() g.Node {
 	return el("nav", id("stores"), class("stores"), attr("aria-label", "Backends"),
-		g.Map(s.Backends, func(x *watch.Backend) g.Node {
-			down, state := s.States[x].Err != nil, fmt.Sprint(" ", s.Counts[x], " held")
-			if down {
-				state = " " + s.States[x].Summary()
-			}
+		g.Map(s.Whole.Backends, func(x *watch.Backend) g.Node {
 			return nodes{text(" "), anchor(s.With("store", x.Name), flag(s.Backend == x, "aria-current", "true"),
-				flag(down, "class", "down"), bold(x.Name), text(state))}
+				flag(s.States[x].Err != nil, "class", "down"), bold(x.Name), el("span", text(" "+s.Whole.Held(x))))}
 		}))
 }
 
@@ -125,7 +121,8 @@ func (s *pageData) failures() g.Node {
 	unread := nodes{g.Map(s.Backends, s.unread), g.Map(s.Backends, s.jobsUnread)}
 	return el("div", id("failures"), unread, g.Map(s.Failed(), func(x *watch.Backend) g.Node {
 		st := s.States[x]
-		isOwn := func(j watch.Job) bool { return j.Backend == x }
+		hasRows := slices.ContainsFunc(s.Rows, func(r watch.Row) bool { return r.Backend == x }) ||
+			slices.ContainsFunc(s.Jobs, func(j watch.Job) bool { return j.Backend == x })
 		title, advice := x.Name+": "+st.Summary(), "Check that it is running and reachable from here."
 		if !st.LastSuccess.IsZero() {
 			title += " since " + s.Clock(st.LastSuccess)
@@ -138,7 +135,7 @@ func (s *pageData) failures() g.Node {
 			el("dl",
 				fact("Error", code(st.Err.Error())),
 				fact("What to do", text(advice+" The page retries every few seconds.")),
-				when(s.Counts[x] > 0 || slices.ContainsFunc(s.Jobs, isOwn), func() g.Node {
+				when(hasRows && s.kind == overview, func() g.Node {
 					return fact("Its data", text("Rows in italics show the last known state."))
 				}),
 			))
@@ -159,11 +156,11 @@ func (s *pageData) tools() g.Node {
 }
 
 func (s *pageData) names() g.Node {
-	kind, all, here := "names", "All", s.In != ""
-	if len(s.Rows) == 0 && len(s.Jobs) == 0 {
+	kind, all, filtered := "names", "All", s.In != "" || s.Backend != nil
+	if len(s.Rows) == 0 && len(s.Jobs) == 0 && !filtered {
 		kind += " none"
 	}
-	if !here && len(s.Jobs) == 0 { // above a table of jobs, a count of locks would mislead
+	if !filtered && len(s.Jobs) == 0 && s.HasAllLocks() { // above a table of jobs, a count of locks would mislead
 		all = fmt.Sprint("All ", len(s.Found))
 	}
 	below := s.Names()
@@ -172,8 +169,11 @@ func (s *pageData) names() g.Node {
 			text(fmt.Sprint(" ", n)))}
 	}
 	out := nodes{id("names"), class(kind), attr("aria-label", "Names"),
-		anchor(s.With("in", ""), flag(!here, "aria-current", "true"), text(all))}
-	if here {
+		anchor(s.With("in", "", "store", ""), flag(!filtered, "aria-current", "true"), text(all))}
+	if s.Backend != nil {
+		out = append(out, text(" "), anchor(s.With("in", ""), attr("aria-current", "true"), text("Only "+s.Backend.Name)))
+	}
+	if s.In != "" {
 		out = append(out, branch(s.In, len(s.Found), true))
 	}
 	for _, b := range below {
@@ -198,18 +198,15 @@ func (s *pageData) head() g.Node {
 // row is one lock in the table.
 func (s *pageData) row(r watch.Row) g.Node {
 	name, state := s.Split(r.Name), r.Severity.String()
-	if s.States[r.Backend].Err != nil {
-		state += " stale"
+	if r.Stale {
+		s, state = s.asOf(r.Seen), "stale"
 	}
 	cell := func(kind string, inside ...g.Node) g.Node {
 		return el("td", append([]g.Node{class(kind)}, inside...)...)
 	}
 	who, age, lease, token := nodes{text("nobody")}, none(), none(), ""
 	if h := r.Oldest(); h != nil {
-		who, age = nodes{bold(watch.Who(h.Holder)), text(" " + watch.Where(h.Holder))}, s.Ago(h.Since)
-		if h.Note != "" {
-			who = append(who, text(" “"+watch.Plain(h.Note)+"”"))
-		}
+		who, age = nodes{bold(watch.Who(h.Holder)), text(" " + watch.Where(h.Holder)), note(h.Holder)}, s.Ago(h.Since)
 		if len(r.Holds) > 1 {
 			who = nodes{bold(r.SharedBy()), text(" " + s.Hosts(r.Lock))}
 		}
@@ -218,7 +215,7 @@ func (s *pageData) row(r watch.Row) g.Node {
 		}
 		if h.Remaining < 0 {
 			lease = text("never")
-		} else if !h.Until.IsZero() {
+		} else if !h.Until.IsZero() && !r.Stale {
 			lease = el("progress", attr("max", fmt.Sprint(h.Lease.Seconds())),
 				attr("data-until", fmt.Sprint(h.Until.UnixMilli())),
 				flag(!s.Live, "value", fmt.Sprint(max(0, h.Until.Sub(s.At).Seconds()))),
@@ -236,8 +233,8 @@ func (s *pageData) row(r watch.Row) g.Node {
 	if !r.Remark.Until.IsZero() {
 		remark = append(remark, text(" "), s.Left(r.Remark.Until))
 	}
-	return el("tr", id(elementID(r.Lock)), class(state),
-		cell("lock", anchor(s.To("lock", r.Lock, ""), el("span", text(name[0])), bold(name[1]))),
+	return el("tr", id(elementID(r.Backend, r.Name)), class(state),
+		cell("lock", anchor(s.To("lock", r.Lock, ""), attr("title", name[0]+name[1]), el("span", text(name[0])), bold(name[1]))),
 		cell("kind", text(s.Kind(r.Lock))), cell("who", who...), cell("age", age),
 		cell("waiting", text(waiting)), cell("lease", lease),
 		cell("token", text(token)), cell("store", text(r.Backend.Name)), cell("remark", remark...))
@@ -245,9 +242,12 @@ func (s *pageData) row(r watch.Row) g.Node {
 
 func (s *pageData) foot() g.Node {
 	if len(s.Found) == 0 {
+		words := "No lock matches."
+		if !s.HasAllLocks() {
+			words = "None of the known locks matches. There may be others."
+		}
 		return el("p", id("foot"), class("foot"),
-			el("span", when(s.Search != "" || s.In != "",
-				func() g.Node { return text("No lock matches.") })))
+			el("span", when(s.Search != "" || s.In != "", func() g.Node { return text(words) })))
 	}
 	end := s.From + len(s.Shown)
 	pager := func(yes bool, from int, rel, word string) g.Node {
@@ -274,6 +274,16 @@ func person(h pawl.Holder) g.Node {
 		out = append(out, text(fmt.Sprint(", pid ", h.PID)))
 	}
 	return out
+}
+
+// personWithNote also says what the holder has acquired the lock for.
+func personWithNote(h pawl.Holder) g.Node {
+	return nodes{person(h), when(h.Note != "", func() g.Node { return nodes{text(", for"), note(h)} })}
+}
+
+// note returns a space and the holder's note, if it has one.
+func note(h pawl.Holder) g.Node {
+	return when(h.Note != "", func() g.Node { return text(" “" + h.Note + "”") })
 }
 
 // groups lists labels with their counts.

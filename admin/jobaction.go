@@ -12,6 +12,7 @@ import (
 	g "maragu.dev/gomponents"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/internal/client/history"
 	"github.com/pawl-lock/pawl/internal/command/watch"
 )
 
@@ -55,18 +56,20 @@ func (p *Page) serveJobAction(w http.ResponseWriter, r *http.Request, action str
 	ctx, stop := context.WithTimeout(r.Context(), actionTimeout)
 	defer stop()
 	err := s.Backend.ReadJob(ctx, s.Name)
-	s.Job = s.Backend.Job(s.Name)
+	s.findJob()
 	s.Action = action
-	s.Reason = strings.TrimSpace(r.PostForm.Get("reason"))
+	outdated := s.Job == nil || !slices.Contains(actionsFor(s.Job), action) || subjectOf(action, s.Job) != r.Form.Get("of")
 	refuse := func(status int, why string) {
 		s.FormError = why
 		s.write(w, status)
 	}
 	switch {
+	case r.Method != http.MethodPost && (err != nil || outdated): // The user may have gone back after the action.
+		redirect(w, s.jobPage())
 	case err != nil:
 		s.Impossible = true
 		refuse(http.StatusBadGateway, "The job cannot be read, so nothing was changed: "+err.Error())
-	case s.Job == nil || !slices.Contains(actionsFor(s.Job), action) || subjectOf(action, s.Job) != r.Form.Get("of"):
+	case outdated:
 		s.Impossible = true
 		refuse(http.StatusConflict, "The state of the job is different by now. Nothing was changed.")
 	case r.Method != http.MethodPost:
@@ -107,11 +110,16 @@ func (p *Page) act(ctx context.Context, s *pageData) (err error) {
 	return err
 }
 
+// jobPage returns the URL of the page's job, which need not have a history.
+func (s *pageData) jobPage() string {
+	return s.To("job", &watch.Lock{Backend: s.Backend, Name: s.Name}, "")
+}
+
 // jobDialog asks for the confirmation of an action, or says why it is not possible.
 func (s *pageData) jobDialog() g.Node {
 	label := actionLabels[s.Action]
-	back := s.To("job", &watch.Lock{Backend: s.Backend, Name: s.Name}, "")
-	head := nodes{el("h1", id("question"), text(label+" "), code(s.Abbreviate(s.Name)), text("?")), s.formError()}
+	back := s.jobPage()
+	head := nodes{el("h1", id("question"), s.question(label)), s.formError()}
 	dialog := nodes{attr("open"), attr("aria-labelledby", "question")}
 	if s.Impossible {
 		return el("dialog", dialog, head, el("p", class("actions"), button(back, "Show the job")))
@@ -120,10 +128,11 @@ func (s *pageData) jobDialog() g.Node {
 		head, s.consequences(),
 		el("label", text("Reason, logged with your user name "), code(s.Breaker), text(" "),
 			el("input", attr("name", "reason"), attr("value", s.Reason), flag(s.Action == actionPause, "required"),
+				flag(s.Action == actionPause, "data-max-bytes", fmt.Sprint(history.MaxText)),
 				attr("autocomplete", "off"), attr("maxlength", "500"), attr("autofocus"))),
 		el("label", text("Type "), el("mark", text(s.Action)), text(" to confirm "),
 			el("input", attr("name", "confirm"), attr("required"), attr("autocomplete", "off"))),
-		el("p", class("actions"), button(back, "Cancel"), text(" "), el("button", class("break"), text(label)))))
+		confirmButtons(back, label)))
 }
 
 // consequences says what an action does.
@@ -131,8 +140,11 @@ func (s *pageData) consequences() g.Node {
 	j := s.Job
 	switch s.Action {
 	case actionPause:
-		return el("p", text("Every tick is skipped until the job is resumed, also after a deployment. "+
-			"A run in progress continues."))
+		running := "A run in progress continues."
+		if j.Running != nil {
+			running = "The run on " + j.Running.Node + " continues."
+		}
+		return el("p", text("Every tick is skipped until the job is resumed, also after a deployment. "+running))
 	case actionResume:
 		return el("dl", fact("Paused", s.pause(j.Pause)),
 			fact("Effect", text("It continues at its next tick. The ticks of the pause stay skipped")))
@@ -140,7 +152,8 @@ func (s *pageData) consequences() g.Node {
 	r := j.Rerunnable
 	warning := j.RerunWarning(*j.Rerunnable)
 	return nodes{
-		el("dl", fact("Tick", bold(s.Clock(r.Tick.Local()))), fact("Outcome", text(r.Outcome), runError(r)),
+		el("dl", fact("Tick", bold(s.ZonedClock(r.Tick))),
+			fact("Outcome", text(r.Outcome), when(r.Node != "", func() g.Node { return text(" on " + r.Node) }), runError(r)),
 			fact("When", text(j.RerunTiming(*j.Rerunnable)))),
 		when(warning != "", func() g.Node { return el("p", class("danger"), bold("Warning: "), text(warning+".")) })}
 }

@@ -22,17 +22,19 @@ func jobLink(route string, j *watch.Job) string {
 
 // jobSummary is the top of a job's page: its state, and what can be done about it.
 func (s *pageData) jobSummary() g.Node {
-	kind, name := "answer", code(s.Abbreviate(s.Name))
+	kind, name := "answer", code(watch.Abbreviate(s.Name))
 	var body g.Node
 	switch j := s.Job; {
-	case j == nil && !s.Backend.KnowsJob(s.Name):
-		body = el("div", el("h1", text("Reading "), name))
+	case !s.Current && j == nil:
+		kind += " stale"
+		body = el("div", s.notKnown())
+	case !s.Current:
+		kind += " stale"
+		old := s.asOf(s.Read)
+		body = nodes{el("div", s.notKnown(), el("p", text("At that time it was "+j.State())), old.jobPresent(j)), old.jobPast(j)}
 	case j == nil:
 		body = el("div", el("h1", name, text(" has no history")),
 			el("p", text("No node has run it in "+s.Backend.Name+", or its history was deleted or has expired")))
-	case s.States[j.Backend].Err != nil:
-		kind += " stale"
-		body = nodes{el("div", el("h1", name, text(" was "+j.State())), s.jobPresent(j)), s.jobPast(j)}
 	default:
 		state := text("is " + j.State())
 		if j.State() == "ended" {
@@ -44,9 +46,7 @@ func (s *pageData) jobSummary() g.Node {
 		}
 		body = nodes{el("div", el("h1", name, text(" "), state), s.jobPresent(j), s.jobButtons(j)), s.jobPast(j)}
 	}
-	up := el("p", class("up"), anchor(s.With("jobs", "all"), attr("rel", "up"), text("All jobs")), text(" "),
-		el("kbd", text("Esc")))
-	return el("section", id("answer"), class(kind), up, body)
+	return el("section", id("answer"), class(kind), up(link("", url.Values{"jobs": {"all"}}), "All jobs"), body)
 }
 
 // jobPresent lists what the job is doing, and what it will do.
@@ -70,7 +70,7 @@ func (s *pageData) jobPresent(j *watch.Job) g.Node {
 	}
 	next := nodes{s.nextTick(j)}
 	if !j.Next.IsZero() {
-		next = append(next, text(", at "+s.Clock(j.Next.Local())))
+		next = append(next, text(", at "+s.ZonedClock(j.Next)))
 	}
 	if !j.Next.IsZero() && j.Pause != nil {
 		next = append(next, text(". It is skipped unless the job is resumed"))
@@ -123,13 +123,17 @@ func (s *pageData) recentRuns() g.Node {
 		head = append(head, el("th", class(c[0]), text(c[1])))
 	}
 	recent := j.Recent()
-	runs := el("p", text("No run has ended yet."))
+	runs := el("p", text("No run is known to have ended."))
 	if len(recent) > 0 {
 		runs = el("table", class("runs"), attr("aria-label", "Recent runs"), el("thead", el("tr", head)),
-			el("tbody", flag(s.States[j.Backend].Err != nil, "class", "stale"), g.Map(recent, s.recentRun)))
+			el("tbody", flag(!s.Current, "class", "stale"), g.Map(recent, s.recentRun)))
 	}
 	return el("div", id("runs"), class("rows"), el("h2", text("Recent runs")), runs,
-		el("h2", text("From a terminal")),
+		when(s.Current, func() g.Node { return jobCommands(j) }))
+}
+
+func jobCommands(j *watch.Job) g.Node {
+	return el("section", class("command"), el("h2", text("From a terminal")),
 		g.Map(actionsFor(j), func(action string) g.Node { return el("pre", text(jobCommand(action, j))) }),
 		when(j.Backend.URL == "", func() g.Node { return el("p", text("Add --backend with the URL of "+j.Backend.Name)) }))
 }
@@ -147,7 +151,7 @@ func (s *pageData) recentRun(r pawl.JobRun) g.Node {
 		el("td", class("state"), text(r.Outcome)), el("td", class("attempt"), text(attempt)),
 		el("td", class("started"), text(started)), el("td", class("took"), text(took)),
 		el("td", class("node"), text(r.Node)),
-		el("td", class("why"), flag(r.Error != "", "title", r.Error), text(s.Abbreviate(watch.RunDetails(&r)))))
+		el("td", class("why"), flag(r.Error != "", "title", r.Error), text(watch.Abbreviate(watch.RunDetails(&r)))))
 }
 
 // jobCommand returns an action as a command.

@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"cmp"
 	"fmt"
 	"io"
 	"net/http"
@@ -25,11 +24,10 @@ const (
 // foundJobs returns the jobs that match the query, the troubled ones first.
 func (s *pageData) foundJobs() []watch.Job {
 	want := strings.ToLower(s.Search)
-	has := func(text string) bool { return strings.Contains(strings.ToLower(text), want) }
+	has := func(text string) bool { return contains(text, want) }
 	ranOn := func(r *pawl.JobRun) bool { return r != nil && has(r.Node) }
 	return slices.DeleteFunc(slices.Clone(s.Jobs), func(j watch.Job) bool {
-		selected := (s.Backend == nil || j.Backend == s.Backend) && strings.HasPrefix(j.Name, s.In)
-		return !selected || !(has(j.Name) || ranOn(j.Running) || ranOn(j.Last))
+		return !strings.HasPrefix(j.Name, s.In) || !(has(j.Name) || ranOn(j.Running) || ranOn(j.Last))
 	})
 }
 
@@ -44,8 +42,11 @@ func (s *pageData) jobTrouble() string {
 // jobs returns the table of jobs. It is empty if there are none.
 func (s *pageData) jobs() g.Node {
 	found := s.foundJobs()
+	listing := g.Map(s.Backends, func(x *watch.Backend) g.Node {
+		return when(s.States[x].ListsJobs(), func() g.Node { return el("p", text("Listing the jobs in "+x.Name)) })
+	})
 	if len(found) == 0 {
-		return el("div", id("jobs"))
+		return el("div", id("jobs"), class("rows"), listing)
 	}
 	limit := jobRows
 	if s.Query.Get("jobs") == "all" {
@@ -68,22 +69,23 @@ func (s *pageData) jobs() g.Node {
 	return el("div", id("jobs"), class("rows"),
 		el("table", class("jobs"), attr("aria-label", "Jobs"), el("thead", el("tr", head...)),
 			el("tbody", g.Map(shown, s.job))),
-		more)
+		more, listing)
 }
 
 // job returns the row of a job.
 func (s *pageData) job(j watch.Job) g.Node {
-	kind := j.State()
+	kind, state, details := j.State(), j.State(), s.jobDetails(&j)
 	if j.Slow && !j.Troubled() {
 		kind += " slow"
 	}
-	if s.States[j.Backend].Err != nil {
-		kind += " stale"
+	if s.IsStale(&j) {
+		s = s.asOf(j.ReadAt())
+		kind, state, details = "stale", "not known", text("it was "+j.State()+" at "+s.Clock(j.ReadAt()))
 	}
 	return el("tr", class(kind),
-		el("td", class("job"), anchor(jobLink("job", &j), code(s.Abbreviate(j.Name)))),
-		el("td", class("state"), text(j.State())),
-		el("td", class("why"), s.jobDetails(&j)),
+		el("td", class("job"), anchor(jobLink("job", &j), code(watch.Abbreviate(j.Name)))),
+		el("td", class("state"), text(state)),
+		el("td", class("why"), details),
 		el("td", class("success"), s.lastSuccess(&j)),
 		el("td", class("next"), s.nextTick(&j)),
 		el("td", class("store"), text(j.Backend.Name)))
@@ -103,7 +105,7 @@ func (s *pageData) jobDetails(j *watch.Job) g.Node {
 	case j.RerunRequested:
 		return text("a rerun is requested")
 	case j.Latest != nil && j.Latest.Error != "":
-		return nodes{attr("title", j.Latest.Error), bold(j.Latest.Outcome), text(": " + s.Abbreviate(j.Latest.Error))}
+		return nodes{attr("title", j.Latest.Error), bold(j.Latest.Outcome), text(": " + watch.Abbreviate(j.Latest.Error))}
 	case j.Rerunnable != nil && j.Rerunnable.Skipped > 0:
 		return text("the latest tick was skipped")
 	case j.LastFailure != nil:
@@ -124,7 +126,7 @@ func (s *pageData) nextTick(j *watch.Job) g.Node {
 	switch {
 	case j.Next.IsZero():
 		return text("none")
-	case j.Next.After(s.At):
+	case j.Next.After(s.now()):
 		return nodes{text("in "), s.Left(j.Next)}
 	}
 	return nodes{text("due "), s.Ago(j.Next), text(" ago")}
@@ -174,15 +176,23 @@ func (p *Page) serveJobs(w http.ResponseWriter, r *http.Request) {
 	s := p.pageData(r, overview)
 	out := jobsJSON{At: s.At, Errors: map[string]string{}, Jobs: []watch.JobJSON{}}
 	for x, st := range s.States {
-		if err := cmp.Or(st.Err, st.JobsUnread); err != nil {
+		if err := st.JobsMissing(); err != nil {
 			out.Errors[x.Name] = err.Error()
 		}
 	}
 	for _, j := range s.foundJobs() {
-		out.Jobs = append(out.Jobs, j.JSON())
+		one := j.JSON()
+		if s.IsStale(&j) {
+			one.State, one.Failing, one.Overdue = stateUnknown, false, false
+		}
+		out.Jobs = append(out.Jobs, one)
 	}
 	writeJSON(w, out)
 }
+
+// lastSuccessMetric is the only gauge of a stale job. That success remains a fact, and the manual's rule for a missed job
+// would take its absence for a missing history.
+const lastSuccessMetric = "pawl_job_last_success_timestamp_seconds"
 
 // jobMetrics are the gauges of each job. A time or a duration is 0 if there is none.
 var jobMetrics = []struct {
@@ -197,7 +207,7 @@ var jobMetrics = []struct {
 		func(j watch.Job) float64 { return oneIf(j.Pause != nil) }},
 	{"pawl_job_running", "Whether a run is in progress.",
 		func(j watch.Job) float64 { return oneIf(j.Running != nil) }},
-	{"pawl_job_last_success_timestamp_seconds", "When the last successful run ended.", func(j watch.Job) float64 {
+	{lastSuccessMetric, "When the last known successful run ended.", func(j watch.Job) float64 {
 		if j.LastSuccess == nil {
 			return 0
 		}
@@ -214,10 +224,13 @@ var jobMetrics = []struct {
 }
 
 // writeJobMetrics labels a job with "name", because Prometheus sets "job" itself.
-func writeJobMetrics(w io.Writer, jobs []watch.Job) {
+func writeJobMetrics(w io.Writer, v *watch.View) {
 	for _, m := range jobMetrics {
 		fmt.Fprintf(w, "# HELP %s %s\n# TYPE %s gauge\n", m.name, m.help, m.name)
-		for _, j := range jobs {
+		for _, j := range v.Jobs {
+			if v.IsStale(&j) && m.name != lastSuccessMetric {
+				continue
+			}
 			fmt.Fprintf(w, "%s{store=\"%s\",name=\"%s\"} %s\n", m.name, labelEscaper.Replace(j.Backend.Name),
 				labelEscaper.Replace(watch.Plain(j.Name)), strconv.FormatFloat(m.of(j), 'f', -1, 64))
 		}

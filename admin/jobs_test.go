@@ -47,7 +47,7 @@ func TestShowsWhenAJobLastSucceeded(t *testing.T) {
 			`pawl_job_last_success_timestamp_seconds{store="main",name="report"} 0`)
 
 		time.Sleep(7 * time.Minute)
-		s.wants("/", "reportok5 min ago, took 5 min", "in 49 min")
+		s.wants("/", "reportok5 min ago, took 5 min", "in 50 min")
 		s.wants(reportPage, "succeeded after 5 min on shop@web-1", "Schedule@every 1h")
 
 		time.Sleep(time.Hour)
@@ -76,19 +76,33 @@ func TestShowsWhenAJobLastSucceeded(t *testing.T) {
 	})
 }
 
-func TestOutageChangesNoJob(t *testing.T) {
+func TestOutageMakesJobsUnknown(t *testing.T) {
 	inShop(t, func(s *shop) {
 		defer s.hourly("good", working(0))()
 		defer s.hourly("bad", func(context.Context) error { return errors.New("no paper") })()
 		time.Sleep(55 * time.Minute)
 		s.backend.Break(errors.New("connection refused"))
 		time.Sleep(20 * time.Minute)
-		s.wants("/", "No backend is available", "Rows in italics")
-		s.wantsMetrics(`pawl_job_failing{store="main",name="bad"} 1`, `pawl_job_overdue{store="main",name="good"} 0`,
+		s.wants("/", "main cannot be read", "Rows in italics", "badnot knownit was failing at 00:55:00")
+		s.wants("/job?store=main&name=good", "the state of good is not known", "At that time it was ok", "Next tickin 5 min")
+		s.wantsMetrics(`pawl_job_last_success_timestamp_seconds{store="main",name="good"} 946684800`,
 			`pawl_store_jobs_unread{store="main"} 0`)
+		s.lacks("/metrics", "pawl_job_failing{", "pawl_job_overdue{", "pawl_job_paused{", "pawl_job_running{")
+		s.lacks("/job?store=main&name=bad", "is failing", "pawl job", "Pause…", "data-since", "data-until")
+		if j := s.jobs("").Jobs[0]; j.State != "unknown" || j.Failing {
+			t.Errorf("jobs.json has %+v", j)
+		}
 		if got := s.jobs("").Errors["main"]; !strings.Contains(got, "connection refused") {
 			t.Errorf("jobs.json has the error %q", got)
 		}
+
+		s.backend.Break(nil)
+		for range 60 {
+			time.Sleep(100 * time.Millisecond)
+			s.lacks("/", "some jobs cannot be read", "some locks cannot be read")
+		}
+		s.wants("/", "badfailing", "goodok")
+		s.wantsMetrics(`pawl_job_failing{store="main",name="bad"} 1`)
 	})
 }
 

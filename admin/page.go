@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	g "maragu.dev/gomponents"
 
@@ -33,43 +34,46 @@ const (
 
 // pageData is what one request shows: a snapshot, filtered by the query.
 type pageData struct {
-	*watch.View
-	Live    bool // the browser fills in the times, so that their passing does not count as a change
-	kind    pageKind
-	Breaker string
-	Query   url.Values
+	*watch.View // of the selected backend, or of all
+	Whole       *watch.View
+	stopped     time.Time // if it is not zero, times are shown as they were then: see asOf
+	Live        bool      // the browser fills in the times, so that their passing does not count as a change
+	kind        pageKind
+	Breaker     string
+	Query       url.Values
 
-	Backend  *watch.Backend // nil: all
-	Backends []*watch.Backend
-	In       string // a name prefix
-	Search   string
-	Found    []watch.Row // all rows that match
-	Shown    []watch.Row
-	From     int
+	Backend *watch.Backend // nil: all
+	In      string         // a name prefix
+	Search  string
+	Found   []watch.Row // all rows that match
+	Shown   []watch.Row
+	From    int
 
-	Name      string // of one lock or job
-	Known     bool   // the lock has been read, so it is free if Row is nil
+	Name      string    // of one lock or job
+	Read      time.Time // when that was last read; zero: not yet
+	Current   bool      // Row or Job is its present state, also if nil
 	Row       *watch.Row
 	Past      []watch.Past
 	HoldID    string      // of the hold to force-release
 	Hold      *watch.Hold // nil if the lock does not have that hold
 	FormError string
+	Reason    string // as it was typed
 
 	Job        *watch.Job
 	Action     string // on the job, to confirm
-	Reason     string // as it was typed
 	Impossible bool   // the action cannot be confirmed, because of FormError
 }
 
 func (p *Page) pageData(r *http.Request, kind pageKind) *pageData {
 	q := r.URL.Query()
-	s := &pageData{View: p.board.View(), kind: kind, Query: q, Backends: p.board.Backends, In: q.Get("in"),
-		Search: strings.TrimSpace(q.Get("q"))}
+	v := p.board.View()
+	s := &pageData{View: v, Whole: v, kind: kind, Query: q, In: q.Get("in"), Search: strings.TrimSpace(q.Get("q"))}
 	if p.opts.Breaker != nil {
 		s.Breaker = p.opts.Breaker(r)
 	}
 	if at := slices.IndexFunc(s.Backends, func(x *watch.Backend) bool { return x.Name == q.Get("store") }); at >= 0 {
 		s.Backend = s.Backends[at]
+		s.View = v.Of(s.Backend)
 	}
 	if kind == overview {
 		s.selectRows()
@@ -79,7 +83,7 @@ func (p *Page) pageData(r *http.Request, kind pageKind) *pageData {
 	switch {
 	case s.lacksSubject():
 	case kind == oneJob:
-		s.Job = s.Backend.Job(s.Name)
+		s.findJob()
 	default:
 		s.Backend.Want(s.Name)
 		s.findLock()
@@ -89,13 +93,30 @@ func (p *Page) pageData(r *http.Request, kind pageKind) *pageData {
 
 // findLock looks up the last known state of the page's lock.
 func (s *pageData) findLock() {
-	s.Known = s.Backend.Knows(s.Name) // This is first, since a poll may end between the two calls.
+	s.Read = s.Backend.LastRead(s.Name) // This is first, since a poll may end between the two calls.
 	s.Row, s.Past = s.Find(s.Backend, s.Name), s.Backend.Past(s.Name)
+	if s.Row != nil {
+		s.Read = s.Row.Seen
+	}
+	s.Current = s.States[s.Backend].Current(s.Read)
 }
+
+// findJob is findLock for the page's job.
+func (s *pageData) findJob() {
+	s.Read = s.Backend.LastJobRead(s.Name)
+	s.Job = s.Backend.Job(s.Name)
+	if s.Job != nil {
+		s.Read = s.Job.ReadAt()
+	}
+	s.Current = s.States[s.Backend].CurrentJob(s.Read)
+}
+
+// hasSeveralBackends reports whether a name alone may be ambiguous.
+func (s *pageData) hasSeveralBackends() bool { return len(s.Whole.Backends) > 1 }
 
 // selectHold picks the hold to force-release.
 func (s *pageData) selectHold(id string) {
-	s.HoldID = id
+	s.HoldID, s.Hold = id, nil
 	if s.Row == nil {
 		return
 	}
@@ -114,12 +135,11 @@ const noSubject = "Unknown backend, or no name."
 // selectRows picks the rows of one page.
 func (s *pageData) selectRows() {
 	s.Found = s.Rows
-	if s.Backend != nil || s.In != "" || s.Search != "" {
+	if s.In != "" || s.Search != "" {
 		s.Found = nil
 		want := strings.ToLower(s.Search)
 		for _, r := range s.Rows {
-			if (s.Backend == nil || r.Backend == s.Backend) && strings.HasPrefix(r.Name, s.In) &&
-				(want == "" || matches(r, want)) {
+			if strings.HasPrefix(r.Name, s.In) && (want == "" || matches(r, want)) {
 				s.Found = append(s.Found, r)
 			}
 		}
@@ -134,8 +154,13 @@ func (s *pageData) selectRows() {
 	}
 }
 
+// contains reports whether a text has the lower-case want, as it is stored or as it is shown.
+func contains(text, want string) bool {
+	return strings.Contains(strings.ToLower(text), want) || strings.Contains(strings.ToLower(watch.Plain(text)), want)
+}
+
 func matches(r watch.Row, want string) bool {
-	has := func(s string) bool { return strings.Contains(strings.ToLower(s), want) }
+	has := func(s string) bool { return contains(s, want) }
 	who := func(h pawl.Holder) bool { return has(h.Label) || has(h.Host) || has(h.Note) }
 	return has(r.Name) || slices.ContainsFunc(r.Holds, func(h watch.Hold) bool { return who(h.Holder) }) ||
 		slices.ContainsFunc(r.Queue, who)
@@ -186,7 +211,7 @@ func (s *pageData) parts() []part {
 func (s *pageData) body(name string, rows []watch.Row) part {
 	out, inside := part{id: name, body: true}, nodes{id(name)}
 	for _, r := range rows {
-		row := part{id: elementID(r.Lock), node: s.row(r)}
+		row := part{id: elementID(r.Backend, r.Name), node: s.row(r)}
 		out.rows, inside = append(out.rows, row), append(inside, row.node)
 	}
 	out.node = el("tbody", inside...)
@@ -215,6 +240,8 @@ func (s *pageData) split() int {
 // Title is for the browser's tab.
 func (s *pageData) Title() string {
 	switch {
+	case s.kind != overview && s.hasSeveralBackends():
+		return watch.Plain(s.Name) + " in " + s.Backend.Name + " · pawl"
 	case s.kind != overview:
 		return watch.Plain(s.Name) + " · pawl"
 	case len(s.Failed()) > 0:
@@ -230,16 +257,20 @@ func (s *pageData) Title() string {
 // link returns a relative URL.
 func link(to string, q url.Values) string { return cmp.Or(to, ".") + "?" + q.Encode() }
 
-// With returns the URL of the first page of this view, with one parameter changed.
-func (s *pageData) With(key, value string) string {
+// With returns the URL of the first page of this view, with some parameters changed. The arguments are pairs of a key
+// and a value, and an empty value removes its key.
+func (s *pageData) With(pairs ...string) string {
 	q := url.Values{}
 	for _, k := range []string{"store", "in", "q"} {
 		if v := s.Query.Get(k); v != "" && s.kind == overview {
 			q.Set(k, v)
 		}
 	}
-	if q.Set(key, value); value == "" {
-		q.Del(key)
+	for pair := range slices.Chunk(pairs, 2) {
+		q.Del(pair[0])
+		if pair[1] != "" {
+			q.Set(pair[0], pair[1])
+		}
 	}
 	return link("", q)
 }
@@ -256,7 +287,7 @@ func (s *pageData) To(view string, l *watch.Lock, hold string) string {
 // Stream returns the URL of this page's event stream.
 func (s *pageData) Stream() string {
 	q := url.Values{}
-	for _, k := range []string{"store", "name", "in", "q", "from", "jobs"} {
+	for _, k := range []string{"store", "name", "in", "q", "from", "jobs", "holders"} {
 		if v := s.Query.Get(k); v != "" {
 			q.Set(k, v)
 		}
@@ -273,8 +304,8 @@ func (s *pageData) Stream() string {
 	return link("live", q)
 }
 
-// elementID returns an HTML id that is unique to a lock, whatever bytes its name has.
-func elementID(l *watch.Lock) string {
-	sum := sha256.Sum256([]byte(l.Backend.Name + "\x00" + l.Name))
+// elementID returns an HTML id that is unique to a lock or a hold of a backend, whatever bytes its name has.
+func elementID(x *watch.Backend, name string) string {
+	sum := sha256.Sum256([]byte(x.Name + "\x00" + name))
 	return "l" + hex.EncodeToString(sum[:10])
 }

@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"html"
 	"log/slog"
 	"net/http"
 	"net/url"
+	"regexp"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -156,5 +158,74 @@ func TestDialogCallsNoHoldEndedDuringAnOutage(t *testing.T) {
 		if text := stream(s, target); strings.Contains(text, "has ended") {
 			t.Errorf("the stream says %q", words(text))
 		}
+	})
+}
+
+// link returns the first link of a page to a route.
+func (s *shop) link(page, route string) string {
+	s.t.Helper()
+	links := s.links(page, route)
+	if len(links) == 0 {
+		s.t.Fatalf("%s has no link to %s", page, route)
+	}
+	return links[0]
+}
+
+func (s *shop) links(page, route string) (all []string) {
+	body := s.request("GET", page, asAnn).Body.String()
+	for _, m := range regexp.MustCompile(`href="(`+route+`\?[^"]+)"`).FindAllStringSubmatch(body, -1) {
+		all = append(all, "/"+html.UnescapeString(m[1]))
+	}
+	return all
+}
+
+// forceRelease confirms the dialog of a lease, and returns the page that follows.
+func (s *shop) forceRelease(dialog string, l *pawl.Lease) string {
+	token := fmt.Sprint(l.Token())
+	w := s.request("POST", dialog, func(r *http.Request) {
+		r.PostForm = url.Values{"digits": {token[len(token)-4:]}}
+		asAnn(r)
+	})
+	return "/" + w.Header().Get("Location")
+}
+
+// slowRelease is a backend whose response to a release takes so long that a poll comes before it.
+type slowRelease struct{ *memlock.Driver }
+
+func (d slowRelease) Release(ctx context.Context, h driver.Hold, end driver.End) error {
+	defer time.Sleep(2 * time.Second)
+	return d.Driver.Release(ctx, h, end)
+}
+
+func TestPollDuringAForceReleaseDoesNotMakeItARelease(t *testing.T) {
+	inShop(t, func(s *shop) {
+		s.reopen(slowRelease{s.backend.Share()})
+		l := s.lock("stock")
+		time.Sleep(3 * time.Second)
+		s.wants(s.forceRelease(s.link("/lock?store=main&name=stock", "break"), l), "force-released by ann")
+		time.Sleep(time.Second)
+		s.wants("/", "The last lock was stock, force-released by ann")
+	})
+}
+
+func TestEveryOneOfManyHoldersCanBePicked(t *testing.T) {
+	inShop(t, func(s *shop) {
+		const page, n = "/lock?store=main&name=pool", rows + 10
+		var last *pawl.Lease
+		for i := range n {
+			l, err := s.locks.With(pawl.Options{Note: fmt.Sprint("task ", i)}).Semaphore("pool", n).Lock(s.t.Context())
+			if err != nil {
+				s.t.Fatal(err)
+			}
+			last = l
+			time.Sleep(time.Second)
+		}
+		s.wants(page, "50 of 60 holders. Show all")
+		dialogs := s.links(s.link(page, "lock"), "break")
+		if len(dialogs) != n {
+			s.t.Fatalf("%d holders can be picked", len(dialogs))
+		}
+		s.wants(s.forceRelease(dialogs[n-1], last), "You force-released", "pool in main, from ", "permits 59/60")
+		s.lacks(page+"&holders=all", "task 59")
 	})
 }

@@ -56,6 +56,7 @@ func (p *Page) authorize(w http.ResponseWriter, r *http.Request, kind pageKind) 
 	}
 	r.URL.RawQuery = url.Values{"store": {r.Form.Get("store")}, "name": {r.Form.Get("name")}}.Encode()
 	s := p.pageData(r, kind)
+	s.Reason = strings.TrimSpace(r.PostForm.Get("reason"))
 	switch {
 	case s.Breaker == "":
 		http.Error(w, "This page is read-only: actions are disabled, or not allowed for this user.", http.StatusForbidden)

@@ -1,8 +1,11 @@
 package admin
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 	"strings"
+	"time"
 
 	g "maragu.dev/gomponents"
 
@@ -16,31 +19,26 @@ func (s *pageData) summary() g.Node {
 	}
 	kind, out := "answer", nodes{}
 	if s.kind == oneLock {
-		out = append(out, el("p", class("up"), anchor(".", attr("rel", "up"), text("All locks")), text(" "),
-			el("kbd", text("Esc"))))
+		out = append(out, up(".", "All locks"))
 	}
 	r := s.Featured()
 	switch {
+	case s.kind == oneLock && !s.Current:
+		kind += " stale"
+		out = append(out, el("div", s.notKnown(), s.lastKnownHolders()))
 	case r == nil && s.kind == overview && s.TroubledJobs > 0 && s.Available() != "":
 		kind += " hurts"
 		out = append(out, el("div", el("h1", el("em", text(s.jobTrouble()))),
-			el("p", text(s.unlessSuspect("No lock is stuck in "+s.Available())))))
+			el("p", text(cmp.Or(s.Doubt(), "No lock is stuck in "+s.Available())))))
 	case r == nil:
 		out = append(out, s.idleSummary()...)
 	default:
 		if r.Severity == watch.Stuck {
 			kind += " hurts"
 		}
-		actions := nodes{class("actions")}
-		if s.kind == overview {
-			actions = append(actions, button(s.To("lock", r.Lock, ""), "See the queue"))
-		}
-		if h := r.Oldest(); h != nil && s.Breaker != "" {
-			actions = append(actions, text(" "), button(s.To("break", r.Lock, h.ID), "Force-release…"))
-		}
-		out = append(out, el("div", el("h1", code(s.Abbreviate(r.Name)), text(" "), headline(r)), el("dl",
+		out = append(out, el("div", el("h1", code(watch.Abbreviate(r.Name)), text(" "), headline(r)), el("dl",
 			s.facts(r)...),
-			el("p", actions...)))
+			s.lockButtons(r)))
 		if s.kind == oneLock {
 			out = append(out, s.details(r))
 			break
@@ -54,8 +52,8 @@ func (s *pageData) summary() g.Node {
 				if i > 0 {
 					p = append(p, text(", "))
 				}
-				p = append(p, anchor(s.To("lock", x.Lock, ""), code(s.Abbreviate(x.Name))))
-				if len(s.Backends) > 1 {
+				p = append(p, anchor(s.To("lock", x.Lock, ""), code(watch.Abbreviate(x.Name))))
+				if s.hasSeveralBackends() {
 					p = append(p, text(" in "+x.Backend.Name))
 				}
 			}
@@ -65,44 +63,100 @@ func (s *pageData) summary() g.Node {
 	return el("section", append(nodes{id("answer"), class(kind)}, out...)...)
 }
 
+// up is the link to the list. The script adds the search and the page with which the user has left it.
+func up(href, words string) g.Node {
+	return el("p", class("up"), anchor(href, attr("rel", "up"), text(words)), text(" "), el("kbd", text("Esc")))
+}
+
+func (s *pageData) lockButtons(r *watch.Row) g.Node {
+	out := nodes{class("actions")}
+	if s.kind == overview {
+		out = append(out, button(s.To("lock", r.Lock, ""), "See the queue"), text(" "))
+	}
+	if len(r.Holds) == 1 { // Of several holders, the user picks one in the queue.
+		out = append(out, s.forceReleaseButton(r.Lock, r.Oldest()))
+	}
+	return el("p", out...)
+}
+
+// notKnown is the headline of a lock or a job that has no current reading.
+func (s *pageData) notKnown() g.Node {
+	name := code(watch.Abbreviate(s.Name))
+	switch {
+	case s.States[s.Backend].Err != nil:
+		return el("h1", text(s.Backend.Name+" cannot be read, so the state of "), name, text(" is not known"),
+			text(s.lastReading(s.Read)))
+	case s.Read.IsZero():
+		return el("h1", text("Reading "), name)
+	}
+	return el("h1", text("The state of "), name, text(" is not known"+s.lastReading(s.Read)))
+}
+
+// lastReading returns a sentence that follows a headline, or "" if nothing was ever read.
+func (s *pageData) lastReading(at time.Time) string {
+	if at.IsZero() {
+		return ""
+	}
+	return ". The last reading was at " + s.Clock(at)
+}
+
+// lastKnownHolders says who held the lock at its last reading.
+func (s *pageData) lastKnownHolders() g.Node {
+	switch {
+	case s.Read.IsZero():
+		return none()
+	case s.Row == nil || len(s.Row.Holds) == 0:
+		return el("p", text("At that time it had no holder"))
+	}
+	return el("p", text("At that time it was held by "), s.holders(s.Row.Lock))
+}
+
 // idleSummary returns the summary when it is about no particular held lock.
 func (s *pageData) idleSummary() nodes {
 	say := func(title, more string, rest ...g.Node) nodes {
 		return nodes{el("div", el("h1", text(title)), el("p", append(nodes{text(more)}, rest...)...))}
 	}
 	in := ""
-	if len(s.Failed()) > 0 {
+	if len(s.Failed()) > 0 || len(s.Backends) < len(s.Whole.Backends) {
 		in = " in " + s.Available()
 	}
-	switch {
-	case s.kind == oneLock && !s.Known:
-		return nodes{el("div", el("h1", text("Reading "), code(s.Abbreviate(s.Name))))}
+	held := 0
+	for _, n := range s.Counts {
+		held += n
+	}
+	switch failed := s.Failed(); {
 	case s.kind == oneLock:
-		return nodes{el("div", el("h1", code(s.Abbreviate(s.Name)), text(" is free")),
+		return nodes{el("div", el("h1", code(watch.Abbreviate(s.Name)), text(" is free")),
 			el("p", text("Nobody holds it in "+s.Backend.Name+", and nobody waits for it")))}
-	case s.Available() == "" && in != "":
-		return say("No backend is available", "")
+	case len(failed) == 1 && len(s.Backends) == 1:
+		return say(failed[0].Name+" cannot be read"+s.lastReading(s.States[failed[0]].LastSuccess), "")
+	case s.Available() == "" && len(failed) > 0:
+		last := slices.MaxFunc(failed, func(a, b *watch.Backend) int {
+			return s.States[a].LastSuccess.Compare(s.States[b].LastSuccess)
+		})
+		return say("No backend can be read"+s.lastReading(s.States[last].LastSuccess), "")
 	case s.Available() == "":
 		return say("Connecting to the backends", "")
-	case len(s.Rows) > 0:
-		rest := nodes{text(", nobody waits")}
+	case held > 0:
+		count, rest := fmt.Sprint(held, " held"), nodes{text(", nobody waits")}
+		if s.Doubt() != "" && !s.HasAllLocks() {
+			count, rest = "At least "+count, nil
+		}
 		if s.Waiting > 0 {
 			rest = nodes{text(fmt.Sprintf(", %d waiting, the longest for ", s.Waiting)), s.Ago(s.Queued)}
 		}
-		if !s.Listed() {
-			rest = append(rest, text(". There may be more: the listing is still running"))
-		}
-		return say(s.unlessSuspect("Nothing is stuck"+in), fmt.Sprint(len(s.Rows), " held"), rest...)
-	case !s.Listed():
-		return say("Listing the locks", "")
+		return say(cmp.Or(s.Doubt(), "Nothing is stuck"+in), count, rest...)
+	case s.Doubt() != "":
+		return say(s.Doubt(), "")
 	}
+
 	available := " are available."
 	if !strings.Contains(s.Available(), " and ") {
 		available = " is available."
 	}
 	rest := nodes{}
 	if s.Last != nil {
-		rest = nodes{text(" The last lock was "), code(s.Abbreviate(s.Last.Name)),
+		rest = nodes{text(" The last lock was "), code(watch.Abbreviate(s.Last.Name)),
 			text(", " + watch.Plain(s.Last.End) + " "), s.Ago(s.Last.Till), text(" ago")}
 	}
 	out := say("Nothing is held"+in, s.Available()+available, rest...)
@@ -110,14 +164,6 @@ func (s *pageData) idleSummary() nodes {
 		return out
 	}
 	return append(out, el("div", el("p", text("To see one here, run")), el("pre", text(s.ExampleCommand()))))
-}
-
-// unlessSuspect returns allIsWell, or names a lock that may be stuck.
-func (s *pageData) unlessSuspect(allIsWell string) string {
-	if r := s.Suspect(); r != nil {
-		return s.Abbreviate(r.Name) + " may be stuck in " + r.Backend.Name
-	}
-	return allIsWell
 }
 
 func headline(r *watch.Row) g.Node {
@@ -141,21 +187,11 @@ func headline(r *watch.Row) g.Node {
 // facts returns the lines below the headline.
 func (s *pageData) facts(r *watch.Row) nodes {
 	out := nodes{}
-	if len(s.Backends) > 1 && s.kind == overview {
+	if s.hasSeveralBackends() {
 		out = append(out, fact("Backend", bold(r.Backend.Name)))
 	}
 	h := r.Oldest()
 	if h != nil {
-		who := nodes{person(h.Holder)}
-		if h.Note != "" {
-			who = append(who, text(", for “"+watch.Plain(h.Note)+"”"))
-		}
-		if len(r.Holds) > 1 {
-			who = nodes{groups(s.Holders(r.Lock))}
-			if hosts := s.Hosts(r.Lock); hosts != "" {
-				who = append(who, text(", on "+hosts))
-			}
-		}
 		since := nodes{el("b", s.Ago(h.Since)), text(", from " + s.Clock(h.Since))}
 		if h.About {
 			since = nodes{text("at least "), el("b", s.Ago(h.Since)), text(", first seen at " + s.Clock(h.Since))}
@@ -163,7 +199,7 @@ func (s *pageData) facts(r *watch.Row) nodes {
 		if r.UsualHold > 0 {
 			since = append(since, text(". Usually held for "+watch.HoldTime(r.UsualHold)))
 		}
-		out = append(out, fact("Held by", who...), fact("Since", since...))
+		out = append(out, fact("Held by", s.holders(r.Lock)), fact("Since", since...))
 	}
 	switch {
 	case r.Refusing:
@@ -183,16 +219,28 @@ func (s *pageData) facts(r *watch.Row) nodes {
 	case r.Waiters < 0:
 		out = append(out, fact("Waiting", text("Not reported by this backend")))
 	}
-	if h != nil {
-		out = append(out, fact("Force-release?", s.advice(r, h)...))
+	switch {
+	case len(r.Holds) > 1:
+		out = append(out, fact("Force-release?", text("Pick a holder in the queue. For the oldest: "), s.advice(r, h)))
+	case h != nil:
+		out = append(out, fact("Force-release?", s.advice(r, h)))
 	}
 	return out
 }
 
+// holders names the holders of a lock that has some.
+func (s *pageData) holders(l *watch.Lock) g.Node {
+	if len(l.Holds) == 1 {
+		return personWithNote(l.Holds[0].Holder)
+	}
+	hosts := s.Hosts(l)
+	return nodes{groups(s.Holders(l)), when(hosts != "", func() g.Node { return text(", on " + hosts) })}
+}
+
 // advice is [watch.Hold.Advice] with times that the browser keeps counting.
 func (s *pageData) advice(r *watch.Row, h *watch.Hold) nodes {
-	if s.States[r.Backend].Err != nil {
-		return nodes{bold("Not possible."), text(" The backend cannot be read")}
+	if h.Refusal != nil {
+		return nodes{bold("Not possible."), text(" " + h.Refusal.Error())}
 	}
 	var out nodes
 	switch h.Liveness(s.At) {
@@ -226,11 +274,12 @@ func (s *pageData) advice(r *watch.Row, h *watch.Hold) nodes {
 // details returns the rest of what is known about a lock.
 func (s *pageData) details(r *watch.Row) g.Node {
 	out := nodes{}
-	if s.Abbreviate(r.Name) != watch.Plain(r.Name) {
+	if watch.Abbreviate(r.Name) != watch.Plain(r.Name) {
 		out = append(out, el("dt", text("Name")), el("dd", class("whole"), code(watch.Plain(r.Name))))
 	}
 	out = append(out, fact("Kind", text(s.Kind(r.Lock)+", in "+r.Backend.Name)))
-	for _, h := range r.Holds[:min(len(r.Holds), 4)] {
+	if len(r.Holds) == 1 { // Those of several are in the queue.
+		h := r.Oldest()
 		if h.Token != 0 {
 			out = append(out, fact("Token", code(fmt.Sprint(h.Token))))
 		}

@@ -3,6 +3,7 @@ const id = x => document.getElementById(x)
 const pause = id('pause')
 const paused = () => pause.getAttribute('aria-pressed') === 'true'
 const lost = () => id('fresh').classList.contains('lost')
+const dialog = document.querySelector('dialog')
 
 // The label says whether updates arrive. Every update sets it to "Live", with the server's time.
 function label(words, className) {
@@ -10,18 +11,30 @@ function label(words, className) {
   id('fresh').className = className
 }
 const showFrozen = () => label('Frozen, ', '')
-const showLost = () => label('No connection since ', 'lost')
+function showLost() {
+  label('No connection since ', 'lost')
+  id('title').textContent = 'No connection · pawl'
+  guardDialog()
+}
+
+// A dialog cannot be confirmed while the page has no current state.
+function guardDialog() {
+  if (!id('unknown')) return
+  const unknown = lost() || id('answer').classList.contains('stale')
+  id('unknown').hidden = !unknown
+  dialog.querySelector('.break').disabled = unknown
+}
 
 // Times are counted here, by the server's clock, so that a row is sent again only when something else in it has changed.
 let ahead = 0
 const setClock = () => { ahead = id('fresh').querySelector('time').dataset.now - Date.now() }
-const span = s => s < 120 ? [s, 's'] : s < 7200 ? [s / 60, 'min'] : s < 172800 ? [s / 3600, 'h'] : [s / 86400, 'd']
+const span = s => s < 120 ? [Math.floor(s), 's'] : s < 7200 ? [s / 60, 'min'] : s < 172800 ? [s / 3600, 'h'] : [s / 86400, 'd']
 function tick() {
   const now = Date.now() + ahead
   for (const t of document.querySelectorAll('time[data-since], time[data-until]')) {
-    if (t.firstChild && t.closest('.stale')) continue // as it was when its backend last responded
+    if (t.firstChild && t.closest('.stale')) continue // A replica of an earlier release sends these as running times.
     const ms = t.dataset.since ? now - t.dataset.since : t.dataset.until - now
-    const [n, unit] = span(Math.max(0, ms / 1000)), text = Math.floor(n) + ' '
+    const [n, unit] = span(Math.max(0, ms / 1000)), text = Math.round(n) + ' '
     if (t.firstChild?.data === text && t.lastChild.textContent === unit) continue
     const i = document.createElement('i')
     i.textContent = unit
@@ -67,7 +80,7 @@ function patch(node, next) {
 
 // apply shows a message. It is HTML, and each element in it is the new version of the one with its id.
 function apply(message) {
-  const focused = document.activeElement, area = focused.closest('.locks, #jobs, #answer, #names')
+  const focused = document.activeElement, area = focused.closest('.locks, #jobs, #answer, #names, #queue')
   for (const next of parse(message)) if (id(next.id)) patch(id(next.id), next)
   if (area && document.activeElement !== focused) { // A link loses the focus when it moves.
     const links = [...area.querySelectorAll('a')]
@@ -75,6 +88,7 @@ function apply(message) {
   }
   setClock()
   tick()
+  guardDialog()
 }
 
 // A click is lost if its link moves between the press and the release, so messages wait meanwhile. The wait is limited,
@@ -127,13 +141,38 @@ setInterval(() => paused() || lost() || tick(), 1000)
 connect()
 
 // The outcome of an action must not be shown again after a reload, or to somebody who is sent the address.
-if (id('outcome')) history.replaceState(null, '', location.search.replace(/&outcome=\w+/, ''))
+if (id('outcome')) history.replaceState(null, '', location.search.replace(/&outcome=.*/, ''))
 
-const dialog = document.querySelector('dialog')
+// A page that the browser has kept for Back is old.
+onpageshow = e => { if (e.persisted) location.reload() }
+
+// The link to the list leads back to the search and the page with which this tab has left it.
+try {
+  const key = new URL('.', location).pathname
+  if (id('names')) sessionStorage[key] = location.search
+  const list = new URLSearchParams(sessionStorage[key])
+  document.onclick = e => {
+    const up = e.target.closest('[rel=up]')
+    if (up) up.search = new URLSearchParams(new Map([...list, ...new URLSearchParams(up.search)]))
+  }
+} catch { } // The browser allows no storage.
+
 if (dialog) {
   dialog.close()
   dialog.showModal()
   dialog.oncancel = e => { e.preventDefault(); location = dialog.querySelector('a.button').href }
+  guardDialog()
+
+  // A dialog that refuses a form is the response to a POST. This keeps Back and a reload from sending that again.
+  history.replaceState(null, '', location.href)
+
+  // The limit of a stored reason is in bytes, and maxlength counts characters.
+  const reason = dialog.querySelector('[data-max-bytes]')
+  if (reason) reason.oninput = () => {
+    const bytes = new TextEncoder().encode(reason.value.trim()).length, most = reason.dataset.maxBytes
+    reason.setCustomValidity(bytes > most ? `Shorten the reason: it has ${bytes} bytes, and may have ${most}.` : '')
+    if (bytes > most) reason.reportValidity()
+  }
 
   // After a double click, the browser would show the outcome of the second request, which has done nothing.
   const repeatDelay = 5000

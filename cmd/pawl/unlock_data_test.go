@@ -48,6 +48,26 @@ func (s *sandbox) wantDataWarning(want bool) {
 	terminal.await("not released")
 }
 
+// wantRefusal checks that no way offers a force-release of x or warns of one, and that each names the way on.
+func (s *sandbox) wantRefusal(wayOn string) {
+	s.t.Helper()
+	check := func(where, text string) {
+		s.t.Helper()
+		offers := strings.Contains(text, "pawl unlock") || strings.Contains(text, "[y/N]")
+		if offers || strings.Contains(text, dataWarning) || !strings.Contains(text, wayOn) {
+			s.t.Errorf("%s: want only a refusal with %q, got %q", where, wayOn, text)
+		}
+	}
+
+	script := s.start("unlock", "x")
+	script.wantCode(64)
+	check("without a terminal", script.err.String())
+
+	terminal := s.on("pawl", "unlock", "x")
+	terminal.await(wayOn)
+	check("on a terminal", terminal.text.String())
+}
+
 // runProposedUnlock runs the command that pawl unlock prints for a script.
 func (s *sandbox) runProposedUnlock() {
 	s.t.Helper()
@@ -97,10 +117,7 @@ func TestUnlockLeavesDataThatNeverExpiresOnRedis(t *testing.T) {
 	onURL(t, server.URL+"?layout=redisson").expect(1, "is free", "unlock", "cart")
 
 	server.Do("SET", "x", "100")
-	terminal := onURL(t, server.URL+"?layout=plain").on("pawl", "unlock", "x")
-	terminal.await("[y/N]")
-	terminal.keys("y\n")
-	terminal.await("delete it with DEL")
+	onURL(t, server.URL+"?layout=plain").wantRefusal("delete it with DEL")
 	if server.Do("GET", "x") != "100" || server.Do("HGET", "cart", "sku:1001") != "2" {
 		t.Error("VIOLATION: data was deleted")
 	}
@@ -140,10 +157,7 @@ func TestUnlockWarnsOfDataOnEtcd(t *testing.T) {
 	s.expect(1, "has no result", "delete-result", "x")
 
 	run(`"$@" put --lease "$lease" app/x/17 '{"id":"17","label":"rush"}'`)
-	terminal := s.on("pawl", "unlock", "x")
-	terminal.await("[y/N]")
-	terminal.keys("y\n")
-	terminal.await("etcdctl del")
+	s.wantRefusal("etcdctl del")
 	run(`test "$("$@" get --prefix --keys-only app/x/ | grep -c .)" = 3`)
 }
 
@@ -167,15 +181,21 @@ func TestUnlockWarnsOfDataOnZooKeeper(t *testing.T) {
 	create("/app/x", zk.FlagPersistent)
 	s := onURL(t, "zk://"+addr+"/app")
 
+	for node, flags := range map[string]int32{"block-0000000001": zk.FlagPersistent, "latch-": zk.FlagSequence} {
+		path := create("/app/x/"+node, flags)
+		s.wantRefusal("zkCli.sh")
+		if err := conn.Delete(path, -1); err != nil {
+			t.Fatal(err)
+		}
+	}
+
 	const protected = "_c_0f1e2d3c-4b5a-4678-9abc-def012345678-" // by Curator's withProtection
 	for _, c := range []struct {
 		node   string
 		flags  int32
 		isData bool
 	}{
-		{"block-0000000001", zk.FlagPersistent, true},
 		{"block-", zk.FlagEphemeralSequential, true},
-		{"latch-", zk.FlagSequence, true},
 		{protected + "member-", zk.FlagEphemeralSequential, true},
 		{protected + "web-1", zk.FlagEphemeral, true},
 
@@ -265,8 +285,12 @@ func TestTopWarnsOfData(t *testing.T) {
 
 	c := onURL(t, server.URL+"?layout=plain").on("pawl", "top")
 	c.await("never expires")
-	c.keys("\r")
-	c.await("holder  ")
+	c.keys("b")
+	c.await("Cannot force-release")
+
+	server.Do("EXPIRE", "x", "600")
+	c = onURL(t, server.URL+"?layout=plain").on("pawl", "top")
+	c.await("1 held")
 	c.keys("b")
 	c.await(dataWarning)
 }

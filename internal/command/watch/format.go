@@ -11,17 +11,17 @@ import (
 	"github.com/pawl-lock/pawl"
 )
 
-// Split returns d as a whole number and a suitable unit.
+// Split returns d as a whole number and a suitable unit. Above seconds, it rounds to the nearest. page.js does the same.
 func Split(d time.Duration) (int, string) {
 	switch s := int(max(d, 0) / time.Second); {
 	case s < 120:
 		return s, "s"
 	case s < 7200:
-		return s / 60, "min"
+		return (s + 30) / 60, "min"
 	case s < 172800:
-		return s / 3600, "h"
+		return (s + 1800) / 3600, "h"
 	default:
-		return s / 86400, "d"
+		return (s + 43200) / 86400, "d"
 	}
 }
 
@@ -29,6 +29,23 @@ func Split(d time.Duration) (int, string) {
 func Short(d time.Duration) string {
 	n, unit := Split(d)
 	return fmt.Sprint(n, " ", unit)
+}
+
+// Clock returns the time of day of t, with the day if that is not the one of now.
+func Clock(t, now time.Time) string {
+	if t.YearDay() != now.YearDay() || t.Year() != now.Year() {
+		return t.Format("2 Jan 15:04")
+	}
+	return t.Format("15:04:05")
+}
+
+// Abbreviate escapes a name, and drops its middle if it is very long.
+func Abbreviate(name string) string {
+	name = Plain(name)
+	if r := []rune(name); len(r) > 160 {
+		return string(r[:100]) + "…" + string(r[len(r)-40:])
+	}
+	return name
 }
 
 // HoldTime formats the duration of a hold, which polls measure only to a second.
@@ -40,7 +57,7 @@ func HoldTime(d time.Duration) string {
 }
 
 // Plain escapes every unprintable character of an untrusted text, so that it cannot reorder a line, hide itself or
-// control a terminal.
+// control a terminal. It keeps the ideographic space, which is ordinary in Chinese and Japanese, and is visibly wider.
 func Plain(s string) string {
 	if strings.IndexFunc(s, unprintable) < 0 {
 		return s
@@ -50,7 +67,7 @@ func Plain(s string) string {
 		switch {
 		case r == unicode.ReplacementChar && s[i] != "\uFFFD"[0]:
 			fmt.Fprintf(&b, `\x%02x`, s[i])
-		case !unprintable(r):
+		case !unprintable(r), r == '\u3000':
 			b.WriteRune(r)
 		case r < 0x80:
 			fmt.Fprintf(&b, `\x%02x`, r)
@@ -185,6 +202,14 @@ func (h *Hold) Identifier() string {
 	return h.ID
 }
 
+// IdentifierName says what Identifier returns.
+func (h *Hold) IdentifierName() string {
+	if h.Token != 0 {
+		return "token"
+	}
+	return "ID"
+}
+
 // Suffix returns the last characters of Identifier, which an operator types to confirm a force-release.
 func (h *Hold) Suffix() string {
 	s := h.Identifier()
@@ -193,6 +218,9 @@ func (h *Hold) Suffix() string {
 
 // Advice says whether to force-release the hold h of r.
 func (r *Row) Advice(h *Hold, now time.Time) string {
+	if h.Refusal != nil {
+		return "Not possible: " + h.Refusal.Error()
+	}
 	alive := "it is alive, renewed " + Short(now.Sub(h.Renewed)) + " ago"
 	switch h.Liveness(now) {
 	case Minimum:

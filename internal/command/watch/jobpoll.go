@@ -16,8 +16,7 @@ import (
 // maxWantedJobs is how many viewed jobs are polled. Further ones are updated by the listings.
 const maxWantedJobs = 10
 
-// listJobs reads all histories. A job is judged when it is read, and one that cannot be read keeps its last state, so
-// an outage neither raises nor clears an alert about a job.
+// listJobs reads all histories. A job is judged when it is read, and one that cannot be read keeps its last state.
 func (s *Backend) listJobs(ctx context.Context) (n int, err error) {
 	ctx, stop := progress.WithTimeout(ctx, maxListInterval)
 	defer stop()
@@ -36,7 +35,7 @@ func (s *Backend) listJobs(ctx context.Context) (n int, err error) {
 		unread = nil
 	}
 	s.mu.Lock()
-	s.state.JobsUnread = unread
+	s.recordJobListing(began, unread)
 	known := slices.Collect(maps.Keys(s.jobs))
 	s.mu.Unlock()
 	for _, name := range known {
@@ -83,8 +82,8 @@ func (s *Backend) recordJob(history pawl.Job, read time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	name := history.Name
-	if w, ok := s.wantedJobs[name]; ok {
-		s.wantedJobs[name] = interest{at: w.at, known: true}
+	if w, ok := s.wantedJobs[name]; ok && read.After(w.read) {
+		s.wantedJobs[name] = interest{at: w.at, read: read}
 	}
 	switch {
 	case s.jobs[name].read.After(read):
@@ -102,7 +101,7 @@ func (s *Backend) Job(name string) *Job {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if w, again := s.wantedJobs[name]; again || len(s.wantedJobs) < maxWantedJobs {
-		s.wantedJobs[name] = interest{at: time.Now(), known: w.known}
+		s.wantedJobs[name] = interest{at: time.Now(), read: w.read}
 	}
 	j, ok := s.jobs[name]
 	if !ok {
@@ -111,9 +110,9 @@ func (s *Backend) Job(name string) *Job {
 	return &j
 }
 
-// KnowsJob reports whether a viewed job has been read. If Job returns nil then, it has no history.
-func (s *Backend) KnowsJob(name string) bool {
+// LastJobRead returns when a viewed job was last read, or zero. If Job returns nil, it had no history then.
+func (s *Backend) LastJobRead(name string) time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.wantedJobs[name].known
+	return s.wantedJobs[name].read
 }

@@ -2,6 +2,8 @@ package watch
 
 import (
 	"cmp"
+	"context"
+	"errors"
 	"slices"
 	"strings"
 	"time"
@@ -77,7 +79,7 @@ func (s *Backend) record(i pawl.Info, began, now time.Time) {
 		return
 	}
 	if w, ok := s.wanted[i.Name]; ok {
-		s.wanted[i.Name] = interest{w.at, true}
+		s.wanted[i.Name] = interest{w.at, now}
 	}
 	old := s.locks[i.Name]
 	if old != nil {
@@ -214,8 +216,8 @@ func (s *Backend) recordEnded(old *Lock, now []pawl.Holder, at time.Time) {
 				p.Till = n.Since
 			}
 		}
-		if by, ok := s.forced[h.ID]; ok {
-			p.End, p.released = "force-released by "+by, false
+		if end, ok := s.forced[h.ID]; ok {
+			p.End, p.released = end, false
 			delete(s.forced, h.ID)
 		} else if !h.Until.IsZero() && !at.Before(h.Until) {
 			p.End, p.released = "ended", false // it may have been renewed and released since the last read
@@ -257,12 +259,40 @@ func (s *Backend) Past(name string) []Past {
 	return s.past[name]
 }
 
-// RecordForceRelease records who force-released a hold here.
-func (s *Backend) RecordForceRelease(id, by string) {
+// ForceRelease is [pawl.Client.Steal] on behalf of a user, whom the history of the name then shows.
+func (s *Backend) ForceRelease(ctx context.Context, name string, h pawl.Holder, by string) error {
+	began := time.Now()
+	err := s.Client.Steal(ctx, name, h)
+	switch {
+	case err == nil:
+		s.recordForced(name, h.ID, began, "force-released by "+by)
+	case errors.Is(err, pawl.ErrUnknown):
+		s.recordForced(name, h.ID, began, "ended after an unconfirmed force-release by "+by)
+	}
+	if err == nil || errors.Is(err, pawl.ErrNotHeld) {
+		s.ReadLock(ctx, name) // If this fails, a later poll shows the change.
+	}
+	return err
+}
+
+// recordForced sets the Past.End of a hold, whether or not a poll has already found it ended.
+// An earlier hold of another client may have had the same ID, so only those count that have ended since began.
+func (s *Backend) recordForced(name, id string, began time.Time, end string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.forced) > maxRemembered {
-		clear(s.forced)
+	at := slices.IndexFunc(s.past[name], func(p Past) bool { return p.Who.ID == id && !p.noticed.Before(began) })
+	if at < 0 {
+		if len(s.forced) > maxRemembered {
+			clear(s.forced)
+		}
+		s.forced[id] = end
+		return
 	}
-	s.forced[id] = by
+
+	past := slices.Clone(s.past[name]) // Readers may have the old one.
+	past[at].End, past[at].released = end, false
+	s.past[name] = past
+	if s.last.Who.ID == id {
+		s.last = &past[at]
+	}
 }

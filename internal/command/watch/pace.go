@@ -42,18 +42,19 @@ func (s *Backend) repeatListing(ctx context.Context, list func(context.Context) 
 		}
 		viewed := min(max(listCostFactor*cost, least), maxListInterval)
 		idle := min(max(idleListCostFactor*cost, viewed), maxIdleListInterval)
-		if !s.pause(ctx, viewed, idle) {
+		if !s.pause(ctx, began, viewed, idle) {
 			return
 		}
 	}
 }
 
-// pause blocks for idle, or only for viewed if a user views the Board meanwhile. It returns false if ctx ends first.
-func (s *Backend) pause(ctx context.Context, viewed, idle time.Duration) bool {
+// pause blocks for idle, or only for viewed if a user views the Board meanwhile or the backend has failed since the
+// listing began. It returns false if ctx ends first.
+func (s *Backend) pause(ctx context.Context, listed time.Time, viewed, idle time.Duration) bool {
 	began := time.Now()
 	views := s.views.Load()
 	for wait := viewed; task.Sleep(ctx, wait); wait = pollInterval {
-		if s.views.Load() != views || time.Since(began) >= idle {
+		if s.views.Load() != views || s.State().failed.After(listed) || time.Since(began) >= idle {
 			return true
 		}
 	}

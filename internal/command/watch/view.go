@@ -10,22 +10,23 @@ import (
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 )
 
-// View is a snapshot of all backends. Its rows are sorted: stuck locks, then those with a warning, both by waiters ×
-// time, then the rest by name.
+// View is a snapshot of some backends. Its rows are sorted: stuck locks, then those with a warning, both by waiters ×
+// time, then the rest by name. Its counts leave out the rows and jobs that are stale.
 type View struct {
-	At      time.Time
-	Rows    []Row
-	Stuck   int // how many rows are stuck
-	Warning int // how many have a warning
-	Waiting int // waiters, not counting those on standby
-	Queued  time.Time
-	Last    *Past // the latest end of a hold
-	Counts  map[*Backend]int
-	States  map[*Backend]State
+	At       time.Time
+	Backends []*Backend
+	Rows     []Row
+	Stuck    int // how many rows are stuck
+	Waiting  int // waiters, not counting those on standby
+	Queued   time.Time
+	Last     *Past // the latest end of a hold
+	Counts   map[*Backend]int
+	States   map[*Backend]State
 
 	Jobs         []Job // the troubled ones first
 	TroubledJobs int
 
+	last      map[*Backend]*Past
 	scheduled map[lockKey]bool // the ticks that are held, and the mutexes of jobs
 }
 
@@ -50,11 +51,12 @@ type Row struct {
 	*Lock
 	Severity
 	Remark Remark
+	Stale  bool // this is only the last known state, as of Seen, and has no assessment
 	// Standby says that the waiters are ready to take over, and wait by design: they are the candidates of an election,
 	// or the idle nodes of a schedule.
 	Standby  bool
 	Refusing bool // callers keep giving up, while the lock does not change hands
-	suspect  bool
+	suspect  bool // it has an old hold and waiters, but they are too new for it to be stuck, as far as is known
 	impact   time.Duration
 }
 
@@ -84,10 +86,11 @@ func (b *Board) Peek() *View {
 }
 
 func (b *Board) snapshot(now time.Time) *View {
-	v := &View{At: now, Counts: map[*Backend]int{}, States: map[*Backend]State{}, scheduled: map[lockKey]bool{}}
+	v := &View{At: now, Backends: b.Backends, States: map[*Backend]State{}, last: map[*Backend]*Past{},
+		scheduled: map[lockKey]bool{}}
 	for _, s := range b.Backends {
 		s.mu.Lock()
-		v.Counts[s], v.States[s] = len(s.locks), s.state
+		v.States[s], v.last[s] = s.stateAt(now), s.last
 		for name := range s.locks {
 			job, isTick := JobOfTick(name)
 			if isTick && !s.isUnwatchedLongRun(job, now) {
@@ -99,29 +102,10 @@ func (b *Board) snapshot(now time.Time) *View {
 			v.scheduled[lockKey{s, name}] = true
 		}
 		for _, l := range s.locks {
-			r := v.judge(l)
-			v.Rows = append(v.Rows, r)
-			if r.Waiters > 0 && !r.Standby {
-				v.Waiting += r.Waiters
-				if v.Queued.IsZero() || r.Queued.Before(v.Queued) {
-					v.Queued = r.Queued
-				}
-			}
-			switch r.Severity {
-			case Stuck:
-				v.Stuck++
-			case Warning:
-				v.Warning++
-			}
+			v.Rows = append(v.Rows, v.judge(l))
 		}
 		for _, j := range s.jobs {
 			v.Jobs = append(v.Jobs, j)
-			if j.Troubled() {
-				v.TroubledJobs++
-			}
-		}
-		if s.last != nil && (v.Last == nil || s.last.Till.After(v.Last.Till)) {
-			v.Last = s.last
 		}
 		s.mu.Unlock()
 	}
@@ -130,17 +114,49 @@ func (b *Board) snapshot(now time.Time) *View {
 		return cmp.Or(-cmp.Compare(a.Severity, b.Severity), -cmp.Compare(a.impact, b.impact),
 			strings.Compare(a.Name, b.Name), strings.Compare(a.Backend.Name, b.Backend.Name))
 	})
+	v.count()
 	return v
 }
 
-// Suspect returns a lock that has an old hold and waiters, but has not had them for long enough to be stuck, as far as
-// is known. It returns nil if there is none. An observer that has just started must not say that all is well then.
-func (v *View) Suspect() *Row {
-	at := slices.IndexFunc(v.Rows, func(r Row) bool { return r.suspect })
-	if at < 0 {
-		return nil
+// Of returns the part of the snapshot that is about one backend.
+func (v *View) Of(s *Backend) *View {
+	part := &View{At: v.At, Backends: []*Backend{s}, States: v.States, last: v.last, scheduled: v.scheduled,
+		Rows: slices.DeleteFunc(slices.Clone(v.Rows), func(r Row) bool { return r.Backend != s }),
+		Jobs: slices.DeleteFunc(slices.Clone(v.Jobs), func(j Job) bool { return j.Backend != s })}
+	part.count()
+	return part
+}
+
+// count sums up the rows and the jobs.
+func (v *View) count() {
+	v.Counts = map[*Backend]int{}
+	for _, r := range v.Rows {
+		if r.Stale {
+			continue
+		}
+		v.Counts[r.Backend]++
+		if r.Severity == Stuck {
+			v.Stuck++
+		}
+		if r.Waiters > 0 && !r.Standby {
+			v.Waiting += r.Waiters
+			if v.Queued.IsZero() || r.Queued.Before(v.Queued) {
+				v.Queued = r.Queued
+			}
+		}
 	}
-	return &v.Rows[at]
+
+	for _, j := range v.Jobs {
+		if j.Troubled() && !v.IsStale(&j) {
+			v.TroubledJobs++
+		}
+	}
+
+	for _, s := range v.Backends {
+		if last := v.last[s]; last != nil && (v.Last == nil || last.Till.After(v.Last.Till)) {
+			v.Last = last
+		}
+	}
 }
 
 // Find returns the row of a name, or nil.
@@ -214,6 +230,10 @@ func (l *Lock) stuckAfter() time.Duration {
 
 // judge assesses whether a lock needs attention.
 func (v *View) judge(l *Lock) Row {
+	if !v.States[l.Backend].Current(l.Seen) {
+		return Row{Lock: l, Stale: true, Remark: Remark{Text: "unknown since " + Clock(l.Seen, v.At)}}
+	}
+
 	r := Row{Lock: l, Standby: l.Kind == "leader" || v.scheduled[lockKey{l.Backend, l.Name}]}
 	now := v.At
 	if fresh := l.Seen.Add(3 * pollInterval); now.After(fresh) { // nothing is known about the time since the last read

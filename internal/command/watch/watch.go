@@ -5,7 +5,6 @@ package watch
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -76,35 +75,15 @@ type Backend struct {
 	clients    map[string]pawl.Holder // by client
 	wanted     map[string]interest    // names that a user is viewing
 	wantedJobs map[string]interest
-	forced     map[string]string // who force-released a hold here, by hold ID
+	forced     map[string]string // the Past.End of the holds that were force-released here, by hold ID
 	last       *Past             // the latest end of any hold
 	state      State
 }
 
 // interest is a name that a user is viewing.
 type interest struct {
-	at    time.Time // when it was last viewed
-	known bool      // it has been read from the backend since it was first viewed
-}
-
-// State is the health of a backend.
-type State struct {
-	Listed      bool      // all its names are known
-	LastSuccess time.Time // its latest successful response; zero: none yet
-	Err         error     // the latest error since then
-	Unread      error     // why its latest listing has left out some names, or nil
-	JobsUnread  error     // why its latest listing of jobs has left out some or all, or nil
-}
-
-// Summary says in a few words what is wrong with the backend; "" if nothing is.
-func (st State) Summary() string {
-	switch {
-	case st.Err == nil:
-		return ""
-	case errors.Is(st.Err, pawl.ErrDenied):
-		return "access denied"
-	}
-	return "unavailable"
+	at   time.Time // when it was last viewed
+	read time.Time // when it was last read; zero: not since it was first viewed
 }
 
 // pollLoop polls the known names.
@@ -206,7 +185,7 @@ func (s *Backend) list(ctx context.Context) (n int, err error) {
 			break
 		}
 		if err != nil {
-			s.recordResult(err)
+			s.recordFailedListing(err)
 			return 0, err
 		}
 		found[i.Name] = true
@@ -224,41 +203,20 @@ func (s *Backend) list(ctx context.Context) (n int, err error) {
 	return len(found), nil
 }
 
-func (s *Backend) recordResult(err error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if err == nil {
-		s.state.LastSuccess = time.Now()
-	} else if errors.Is(err, context.DeadlineExceeded) {
-		err = fmt.Errorf("no response within %s", Short(pollTimeout))
-	} else if cause := errors.Unwrap(err); cause != nil && errors.Is(cause, pawl.ErrDenied) == errors.Is(err,
-		pawl.ErrDenied) { // drop the lock name
-		err = cause
-	}
-	s.state.Err = err
-}
-
-// State returns the current health of the backend.
-func (s *Backend) State() State {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.state
-}
-
 // Want marks names as being viewed, so that they are polled first.
 func (s *Backend) Want(names ...string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, name := range names {
 		if w, again := s.wanted[name]; again || len(s.wanted) < 10*maxNamesPerPoll {
-			s.wanted[name] = interest{time.Now(), w.known}
+			s.wanted[name] = interest{time.Now(), w.read}
 		}
 	}
 }
 
-// Knows reports whether a wanted name has been read. If it is not shown then, it is free.
-func (s *Backend) Knows(name string) bool {
+// LastRead returns when a wanted name was last read, or zero. If it is not shown, it was free then.
+func (s *Backend) LastRead(name string) time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.wanted[name].known
+	return s.wanted[name].read
 }

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"os"
 	"syscall"
@@ -41,7 +42,7 @@ each one that needs a password.`,
 				failed := g.awaitListing(ctx, board)
 				for _, s := range board.Backends {
 					switch st := s.State(); {
-					case st.Unread != nil:
+					case st.Listed && st.Unread != nil:
 						failed = &failure{code: backendFailure(s.Name, st.Unread).code}
 					case st.Listed && board.View().Counts[s] == 0:
 						g.log.note("no locks in %s", s.URL)
@@ -90,14 +91,14 @@ func (g *globals) awaitListing(ctx context.Context, b *watch.Board) (failed erro
 	for _, s := range b.Backends {
 		for {
 			st := s.State()
-			if st.Unread != nil {
+			if st.Listed && st.Unread != nil {
 				g.log.fail(backendFailure(s.Name, st.Unread))
 			}
 			if st.Listed {
 				break
 			}
-			if st.Err != nil {
-				f := backendFailure(s.Name, st.Err)
+			if err := cmp.Or(st.Err, st.Unread); err != nil {
+				f := backendFailure(s.Name, err)
 				g.log.fail(f) // now, since the other backends are still shown
 				failed = &failure{code: f.code}
 				if len(b.Backends) > 1 {

@@ -1,6 +1,7 @@
 package top
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"slices"
@@ -63,13 +64,11 @@ func (t *top) draw(width, height int) []string {
 	t.footer(footer)
 	height = max(0, height-len(footer.lines))
 	s.add(dim, "%s", t.header())
-	failed := 0
-	for _, b := range t.board.Backends {
+	for _, b := range t.view.Backends {
 		if st := t.view.States[b]; st.Err != nil {
-			failed++
 			s.wrap(red, "", fmt.Sprintf("%s: %s: %v", b.Name, st.Summary(), st.Err))
-		} else if st.Unread != nil {
-			s.wrap(red, "", fmt.Sprintf("%s: %v", b.Name, st.Unread))
+		} else if err := cmp.Or(st.Unread, st.JobsUnread); err != nil {
+			s.wrap(red, "", fmt.Sprintf("%s: %v", b.Name, err))
 		}
 	}
 	t.troubledJobs(s)
@@ -78,26 +77,18 @@ func (t *top) draw(width, height int) []string {
 		lead = t.firstStuck()
 	}
 	switch {
-	case lead != nil:
+	case lead != nil && !lead.Stale:
 		t.summary(s, lead)
-	case failed == len(t.board.Backends): // nothing is known
-	case len(t.view.Rows) == 0 && slices.ContainsFunc(t.board.Backends, t.connecting):
-		s.add(bold, "Connecting…")
-	case t.open:
+	case !t.open:
+		t.idleSummary(s)
+	case lead == nil && t.view.States[t.store].Current(t.store.LastRead(t.name)):
 		s.add(bold, "%s is free in %s", t.name, t.store.Name)
-	case len(t.view.Rows) == 0:
-		s.add(bold, "No locks are held")
-	case t.view.Suspect() != nil:
-		s.add(yellow, "%s may be stuck", t.view.Suspect().Name)
-	case t.view.Waiting > 0:
-		s.add(bold, "Nothing is stuck. %d waiting, the longest for %s", t.view.Waiting,
-			watch.Short(t.view.At.Sub(t.view.Queued)))
 	default:
-		s.add(bold, "Nothing is stuck, and nobody is waiting")
+		s.add(bold, "The state of %s in %s is not known", t.name, t.store.Name)
 	}
 	s.add("", "")
 	if t.open {
-		t.detail(s, lead)
+		t.detail(s, lead, height-len(s.lines))
 	} else {
 		t.table(s, height-len(s.lines)-1)
 	}
@@ -107,10 +98,42 @@ func (t *top) draw(width, height int) []string {
 	return append(s.lines[:height], footer.lines...)
 }
 
+// idleSummary is the headline while no lock is known to be stuck.
+func (t *top) idleSummary(s *screen) {
+	v := t.view
+	var readable []string
+	held := 0
+	for _, b := range v.Backends {
+		if v.States[b].Err == nil {
+			readable = append(readable, b.Name)
+			held += v.Counts[b]
+		}
+	}
+	in := ""
+	if len(readable) < len(v.Backends) {
+		in = " in " + strings.Join(readable, ", ")
+	}
+
+	switch {
+	case len(readable) == 0: // nothing is known
+	case v.Doubt() != "":
+		s.add(yellow, "%s", v.Doubt())
+	case held == 0:
+		s.add(bold, "No locks are held%s", in)
+	case v.Waiting > 0:
+		s.add(bold, "Nothing is stuck%s. %d waiting, the longest for %s", in, v.Waiting, watch.Short(v.At.Sub(v.Queued)))
+	default:
+		s.add(bold, "Nothing is stuck%s, and nobody is waiting", in)
+	}
+}
+
 // troubledJobs names the jobs that are failing, overdue, slow or paused, if there are any.
 func (t *top) troubledJobs(s *screen) {
 	var jobs []string
 	for _, j := range t.view.Jobs {
+		if t.view.IsStale(&j) {
+			continue
+		}
 		if j.Troubled() || j.Pause != nil {
 			jobs = append(jobs, j.Name+" is "+j.State())
 		} else if j.Slow {
@@ -124,11 +147,6 @@ func (t *top) troubledJobs(s *screen) {
 	if len(jobs) > 0 {
 		s.wrap(style, "Jobs: ", strings.Join(jobs, ", "))
 	}
-}
-
-// connecting reports whether a backend has neither been listed nor failed yet.
-func (t *top) connecting(b *watch.Backend) bool {
-	return !t.view.States[b].Listed && t.view.States[b].Err == nil
 }
 
 func (t *top) firstStuck() *watch.Row {
@@ -146,10 +164,8 @@ func (t *top) header() string {
 	if t.frozen {
 		parts[0] += " FROZEN"
 	}
-	for _, b := range t.board.Backends {
-		if t.view.States[b].Err == nil {
-			parts = append(parts, fmt.Sprintf("%s %d held", b.Name, t.view.Counts[b]))
-		}
+	for _, b := range t.view.Backends {
+		parts = append(parts, b.Name+" "+t.view.Held(b))
 	}
 	return strings.Join(append(parts, orders[t.order].name), "   ")
 }
@@ -160,7 +176,7 @@ func (t *top) summary(s *screen, r *watch.Row) {
 	if r.Severity == watch.Stuck {
 		style, state = red, "is stuck"
 	}
-	if len(t.board.Backends) > 1 {
+	if len(t.view.Backends) > 1 {
 		state += " in " + r.Backend.Name
 	}
 	if r.Refusing {
@@ -194,19 +210,31 @@ func (t *top) summary(s *screen, r *watch.Row) {
 		s.wrap("", label, fmt.Sprintf("%s; the longest for %s", strings.Join(programs, ", "),
 			watch.Short(t.view.At.Sub(r.Queued))))
 	}
+	if t.picksHolder(r) {
+		h = &r.Holds[t.selectedHolder(r)]
+	}
 	s.wrap("", "  Force-release?  ", r.Advice(h, t.view.At))
 }
 
-// detail lists the holders, the waiters and the earlier holders of one lock.
-func (t *top) detail(s *screen, r *watch.Row) {
+// detail lists the holders, the waiters and the earlier holders of one lock. The selected holder is within height.
+func (t *top) detail(s *screen, r *watch.Row, height int) {
 	entry := func(style, role string, h pawl.Holder, d time.Duration, rest string) {
 		who := watch.Who(h) + " " + watch.Where(h)
 		width := max(16, min(48, s.width-46))
 		s.add(style, "%-10s %s %7s  %s", role, console.Pad(console.Fit(who, width), width), watch.Short(d), rest)
 	}
-	if r != nil {
-		for _, h := range r.Holds {
-			entry("", "holder", h.Holder, t.view.At.Sub(h.Since), identifier(&h)+" "+h.Identifier())
+	if r != nil && !r.Stale {
+		selected := t.selectedHolder(r)
+		for i := max(0, selected-height+1); i < len(r.Holds); i++ {
+			h, style, role := &r.Holds[i], "", "holder"
+			if i == selected && t.picksHolder(r) {
+				style, role = reverse, "holder >"
+			}
+			rest := h.IdentifierName() + " " + h.Identifier()
+			if h.Note != "" {
+				rest = "“" + h.Note + "” " + rest
+			}
+			entry(style, role, h.Holder, t.view.At.Sub(h.Since), rest)
 		}
 		for i, w := range r.Queue {
 			entry("", fmt.Sprint("waiter ", i+1), w, t.view.At.Sub(w.Since), "")
@@ -217,26 +245,22 @@ func (t *top) detail(s *screen, r *watch.Row) {
 	}
 }
 
-// identifier says what identifies h: its token, or its ID if it has none.
-func identifier(h *watch.Hold) string {
-	if h.Token == 0 {
-		return "ID"
-	}
-	return "token"
-}
-
 // table shows as many rows around the selected one as fit.
 func (t *top) table(s *screen, height int) {
-	s.add(dim, "%s", line(nil, t.view.At, s.width))
+	shown := columnsFor(t.view, s.width)
+	s.add(dim, "%s", line(shown, nil, t.view.At, s.width))
 	from := max(0, t.at-height+1)
 	for i := from; i < min(from+height, len(t.view.Rows)); i++ {
 		r := &t.view.Rows[i]
 		r.Backend.Want(r.Name)
 		style := [...]string{"", yellow, red}[r.Severity]
+		if r.Stale {
+			style = dim
+		}
 		if i == t.at {
 			style += reverse
 		}
-		s.add(style, "%s", line(r, t.view.At, s.width))
+		s.add(style, "%s", line(shown, r, t.view.At, s.width))
 	}
 }
 
@@ -245,21 +269,35 @@ func (t *top) table(s *screen, height int) {
 func (t *top) footer(s *screen) {
 	switch h := t.confirming; {
 	case h != nil:
-		s.add(bold, "Force-release %s?", console.Fit(t.name, max(1, s.width-15)))
+		in := " in " + t.store.Name + "?"
+		s.add(bold, "Force-release %s%s", console.Fit(t.name, max(1, s.width-14-console.Width(in))), in)
 		s.add("", "Held by %s for %s", console.Fit(watch.Who(h.Holder)+" "+watch.Where(h.Holder), max(1, s.width-20)),
 			watch.Short(t.view.At.Sub(h.Since)))
 		if h.Foreign {
 			s.wrap(red, "", watch.DataWarning)
 		}
 		s.wrap(yellow, "", "If the holder is alive, the next one will work beside it.")
-		s.add("", "Its %s is %s", identifier(h), h.Identifier())
+		s.add("", "Its %s is %s", h.IdentifierName(), h.Identifier())
 		s.wrap(bold, "", fmt.Sprintf("Type %s and Enter to confirm, or Esc to cancel: %s_",
-			map[string]string{"token": "its last 4 digits", "ID": "its last 4 characters"}[identifier(h)], t.typed))
+			map[string]string{"token": "its last 4 digits", "ID": "its last 4 characters"}[h.IdentifierName()], t.typed))
 	case t.message != "":
 		s.wrap(bold, "", t.message)
-	case t.open:
-		s.add(dim, "q quit  Esc back  f freeze  b force-release")
 	default:
-		s.add(dim, "q quit  j k move  Enter open  s sort  f freeze  b force-release")
+		s.add(dim, "%s", t.keys())
 	}
+}
+
+// keys lists the keys that do something now.
+func (t *top) keys() string {
+	r, keys := t.row(), "q quit  j k move  Enter open  s sort  f freeze"
+	if t.open {
+		keys = "q quit  Esc back  f freeze"
+	}
+	if t.picksHolder(r) {
+		keys += "  j k select a holder"
+	}
+	if r != nil && !r.Stale {
+		keys += "  b force-release"
+	}
+	return keys
 }

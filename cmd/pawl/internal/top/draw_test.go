@@ -52,7 +52,7 @@ func TestConfirmationFits(t *testing.T) {
 
 func TestDeniedIsNotUnavailable(t *testing.T) {
 	store := &watch.Backend{Name: "main"}
-	top := &top{board: &watch.Board{Backends: []*watch.Backend{store}}, view: &watch.View{
+	top := &top{board: &watch.Board{Backends: []*watch.Backend{store}}, view: &watch.View{Backends: []*watch.Backend{store},
 		States: map[*watch.Backend]watch.State{store: {Err: fmt.Errorf("\x1b[2J: %w", pawl.ErrDenied)}}}}
 	text := frame(t, top, 80, 24)
 	if !strings.Contains(text, "main: access denied") || strings.Contains(text, "No locks") {
@@ -60,9 +60,12 @@ func TestDeniedIsNotUnavailable(t *testing.T) {
 	}
 }
 
+func justRead(j pawl.Job) watch.Job { return watch.JudgeJob(j, time.Now()) }
+
 func TestNamesTroubledJobs(t *testing.T) {
 	store := &watch.Backend{Name: "main"}
-	jobs := []watch.Job{{Job: pawl.Job{Name: "report\x1b[2J"}, Failing: true}, {Job: pawl.Job{Name: "backup"}}}
+	jobs := []watch.Job{justRead(pawl.Job{Name: "report\x1b[2J"}), justRead(pawl.Job{Name: "backup"})}
+	jobs[0].Failing = true
 	top := &top{board: &watch.Board{Backends: []*watch.Backend{store}}, view: &watch.View{Jobs: jobs, TroubledJobs: 1}}
 	text := frame(t, top, 80, 24)
 	if !strings.Contains(text, `Jobs: report\x1b[2J is failing`) || strings.Contains(text, "backup") {
@@ -72,10 +75,10 @@ func TestNamesTroubledJobs(t *testing.T) {
 
 func TestNamesARefusingLockAndAPausedJob(t *testing.T) {
 	store := &watch.Backend{Name: "main"}
-	top := &top{board: &watch.Board{Backends: []*watch.Backend{store, {Name: "other"}}},
-		view: &watch.View{
+	top := &top{
+		view: &watch.View{Backends: []*watch.Backend{store, {Name: "other"}},
 			Rows: []watch.Row{{Lock: &watch.Lock{Backend: store, Name: "stock"}, Severity: watch.Stuck, Refusing: true}},
-			Jobs: []watch.Job{{Job: pawl.Job{Name: "report", Pause: &pawl.JobPause{}}}}}}
+			Jobs: []watch.Job{justRead(pawl.Job{Name: "report", Pause: &pawl.JobPause{}})}}}
 	s := &screen{width: 80}
 	top.troubledJobs(s)
 	top.summary(s, top.firstStuck())

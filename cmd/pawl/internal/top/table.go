@@ -60,6 +60,37 @@ var columns = []column{
 	{"STATUS", false, 22, 80, func(r watch.Row, now time.Time) string { return r.Remark.At(now) }},
 }
 
+// columnsFor returns the columns that fit a screen. With several backends, their names are always shown in full, and
+// the age makes room for them.
+func columnsFor(v *watch.View, width int) (shown []column) {
+	for _, c := range columns {
+		switch {
+		case len(v.Backends) < 2:
+		case c.title == "BACKEND":
+			c.minScreen, c.width = 0, len(c.title)
+			for _, b := range v.Backends {
+				c.width = max(c.width, console.Width(b.Name))
+			}
+		case c.title == "AGE":
+			c.minScreen = 90
+		case c.minScreen >= 100:
+			c.minScreen += 15
+		}
+		if c.minScreen <= width {
+			shown = append(shown, c)
+		}
+	}
+	return shown
+}
+
+// text returns a cell. The times of a stale row are those of its last reading.
+func (c column) text(r watch.Row, now time.Time) string {
+	if r.Stale {
+		now = r.Seen
+	}
+	return c.cell(r, now)
+}
+
 func holders(r watch.Row, _ time.Time) string {
 	switch h := r.Oldest(); {
 	case h == nil:
@@ -79,7 +110,7 @@ func Plain(w io.Writer, v *watch.View) error {
 	for i, c := range columns {
 		rows[0] = append(rows[0], c.title)
 		for n, r := range v.Rows {
-			text := c.cell(r, v.At)
+			text := c.text(r, v.At)
 			if c.title == "STATUS" && r.Severity == watch.Stuck { // A plain table has no colours.
 				text = "stuck: " + text
 			}
@@ -93,23 +124,19 @@ func Plain(w io.Writer, v *watch.View) error {
 }
 
 // line formats a row, or the titles if r is nil, for a screen of the given width.
-func line(r *watch.Row, now time.Time, width int) string {
+func line(shown []column, r *watch.Row, now time.Time, width int) string {
 	rest, flex := width, 0
-	for _, c := range columns {
-		if c.minScreen <= width {
-			if rest -= c.width + 2; c.width == 0 {
-				flex++
-			}
+	for _, c := range shown {
+		rest -= c.width + 2
+		if c.width == 0 {
+			flex++
 		}
 	}
 	var b strings.Builder
-	for _, c := range columns {
-		if c.minScreen > width {
-			continue
-		}
+	for _, c := range shown {
 		text, w := c.title, c.width
 		if r != nil {
-			text = c.cell(*r, now)
+			text = c.text(*r, now)
 		}
 		if w == 0 {
 			w = max(rest/flex, 8)

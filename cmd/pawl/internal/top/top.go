@@ -46,7 +46,8 @@ type top struct {
 	at         int    // the selected row
 	name       string // its lock, so that it stays selected when others come and go
 	store      *watch.Backend
-	open       bool // that lock alone is shown
+	open       bool   // that lock alone is shown
+	holdID     string // the selected holder of the open lock
 	confirming *watch.Hold
 	typed      string
 	message    string // the result of the last action
@@ -119,6 +120,9 @@ func (t *top) refresh() {
 	if t.view != nil && t.frozen {
 		return
 	}
+	if t.open {
+		t.store.Want(t.name)
+	}
 	v := *t.board.View()
 	if by := orders[t.order].compare; by != nil {
 		v.Rows = slices.Clone(v.Rows)
@@ -160,11 +164,11 @@ func (t *top) press(ctx context.Context, key string, height int) bool {
 	case "q", "\x03":
 		return false
 	case "j", "\x1b[B":
-		t.selectRow(t.at + 1)
+		t.move(1)
 	case "k", "\x1b[A":
-		t.selectRow(t.at - 1)
+		t.move(-1)
 	case " ":
-		t.selectRow(t.at + height/2)
+		t.move(height / 2)
 	case "s":
 		t.order = (t.order + 1) % len(orders)
 	case "f":
@@ -174,11 +178,44 @@ func (t *top) press(ctx context.Context, key string, height int) bool {
 	case "\x1b", "\x7f":
 		t.open = false
 	case "b":
-		if r := t.row(); r != nil {
-			t.confirming, t.typed = r.Oldest(), ""
-		}
+		t.offerForceRelease()
 	}
 	return true
+}
+
+// picksHolder reports whether r is open and has several holders, of which the keys select one.
+func (t *top) picksHolder(r *watch.Row) bool {
+	return t.open && r != nil && !r.Stale && len(r.Holds) > 1
+}
+
+// selectedHolder returns the index of the selected hold of r, which is the oldest until the user moves.
+func (t *top) selectedHolder(r *watch.Row) int {
+	return max(0, slices.IndexFunc(r.Holds, func(h watch.Hold) bool { return h.ID == t.holdID }))
+}
+
+// move selects another holder or another lock.
+func (t *top) move(by int) {
+	r := t.row()
+	if !t.picksHolder(r) {
+		t.selectRow(t.at + by)
+		return
+	}
+	t.holdID = r.Holds[min(max(t.selectedHolder(r)+by, 0), len(r.Holds)-1)].ID
+}
+
+// offerForceRelease asks for the confirmation for the selected hold, or says why it does not.
+func (t *top) offerForceRelease() {
+	switch r := t.row(); {
+	case r == nil || len(r.Holds) == 0:
+	case r.Stale:
+		t.message = "Its present state is not known, so it cannot be force-released"
+	case len(r.Holds) > 1 && !t.open:
+		t.open, t.message = true, "It has several holders: select one with j and k, and press b"
+	case r.Holds[t.selectedHolder(r)].Refusal != nil:
+		t.message = "Cannot force-release: " + r.Holds[t.selectedHolder(r)].Refusal.Error()
+	default:
+		t.confirming, t.typed = &r.Holds[t.selectedHolder(r)], ""
+	}
 }
 
 // confirm reads the last digits of the token, and force-releases the hold if they match.
@@ -196,14 +233,15 @@ func (t *top) confirm(ctx context.Context, key string) {
 		}
 		ctx, stop := context.WithTimeout(ctx, 10*time.Second)
 		defer stop()
-		switch err := t.store.Client.Steal(ctx, t.name, h.Holder); {
+		switch err := t.store.ForceRelease(ctx, t.name, h.Holder, "you"); {
 		case errors.Is(err, pawl.ErrNotHeld):
 			t.message = "The hold had already ended"
+		case errors.Is(err, pawl.ErrUnknown):
+			t.message = "The backend has not confirmed the force-release: " + err.Error()
 		case err != nil:
 			t.message = "Cannot force-release: " + err.Error()
 		default:
-			t.store.RecordForceRelease(h.ID, "you")
-			t.message = "Force-released " + t.name
+			t.message = "Force-released " + t.name + " in " + t.store.Name + " from " + watch.Who(h.Holder) + " " + watch.Where(h.Holder)
 		}
 	default:
 		if len(key) == 1 && key > " " && len(t.typed) < 8 {
