@@ -1,6 +1,7 @@
 package page
 
 import (
+	"errors"
 	"fmt"
 	"html"
 	"net/http"
@@ -124,5 +125,41 @@ func checkDataWarning(t *testing.T, d driver.Driver) {
 	counter, _ := locks.Inspect(t.Context(), "stock")
 	if err := locks.Steal(t.Context(), "stock", counter.Holders[0]); err != nil {
 		t.Errorf("the force-release is refused: %v", err)
+	}
+}
+
+func TestOffersNoForceReleaseThatTheBackendRefuses(t *testing.T) {
+	t.Parallel()
+	withoutTTL := func() driver.Driver {
+		server := redistest.Start(t)
+		server.Do("SET", "stock", "100")
+		d, err := plain.Open(t.Context(), server.URL, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return d
+	}
+	quorum := redlock.New([]driver.Driver{withCounter(t), withoutTTL(), withoutTTL()}, &redlock.Options{Durable: true})
+
+	for name, d := range map[string]driver.Driver{"redis": withoutTTL(), "redlock": quorum} {
+		locks := connect(t, d, nil)
+		info, err := locks.Inspect(t.Context(), "stock")
+		if err != nil || len(info.Holders) != 1 {
+			t.Fatalf("%s: %+v, %v", name, info, err)
+		}
+		u := newUser(t, locks)
+
+		query := url.Values{"store": {"main"}, "name": {"stock"}, "hold": {info.Holders[0].ID}}.Encode()
+		for _, path := range []string{"lock?", "break?"} {
+			page := u.await(path+query, "delete it with DEL")
+			for _, offer := range []string{"deletes this key", "pawl unlock", "break?"} {
+				if strings.Contains(page, offer) {
+					t.Errorf("%s: %s has %q", name, path, offer)
+				}
+			}
+		}
+		if err := locks.Steal(t.Context(), "stock", info.Holders[0]); !errors.Is(err, pawl.ErrInvalid) {
+			t.Errorf("%s: the force-release returns %v", name, err)
+		}
 	}
 }
