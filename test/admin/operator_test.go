@@ -325,7 +325,8 @@ func TestThirdOfFiveHoldersIsForceReleased(t *testing.T) {
 		url := open(t, operator("ann"), map[string]*stage{"redis-main": main})
 		for name, kind := range map[string]driver.Kind{"pool": driver.Permits, "prices": driver.Read} {
 			for i := 1; i <= 5; i++ {
-				a := ask{name: name, who: fmt.Sprintf("worker web-01 %d export %d", 100+i, i), kind: kind, age: time.Hour / time.Duration(i)}
+				a := ask{name: name, who: fmt.Sprintf("worker web-01 %d export %d", 100+i, i), kind: kind,
+					age: time.Hour / time.Duration(i)}
 				if kind == driver.Permits {
 					a.limit = 5
 				}

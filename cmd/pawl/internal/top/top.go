@@ -241,7 +241,8 @@ func (t *top) confirm(ctx context.Context, key string) {
 		case err != nil:
 			t.message = "Cannot force-release: " + err.Error()
 		default:
-			t.message = "Force-released " + t.name + " in " + t.store.Name + " from " + watch.Who(h.Holder) + " " + watch.Where(h.Holder)
+			t.message = fmt.Sprintf("Force-released %s in %s from %s %s", t.name, t.store.Name,
+				watch.Who(h.Holder), watch.Where(h.Holder))
 		}
 	default:
 		if len(key) == 1 && key > " " && len(t.typed) < 8 {
