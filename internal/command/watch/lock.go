@@ -259,10 +259,10 @@ func (s *Backend) Past(name string) []Past {
 	return s.past[name]
 }
 
-// ForceRelease is [pawl.Client.Steal] on behalf of a user, whom the history of the name then shows.
+// ForceRelease is [Steal] on behalf of a user, whom the history of the name then shows.
 func (s *Backend) ForceRelease(ctx context.Context, name string, h pawl.Holder, by string) error {
 	began := time.Now()
-	err := s.Client.Steal(ctx, name, h)
+	err := Steal(ctx, s.Client, name, h)
 	switch {
 	case err == nil:
 		s.recordForced(name, h.ID, began, "force-released by "+by)

@@ -24,7 +24,8 @@ func newUnlock(g *globals) *cobra.Command {
 
 Use it when the holder has died and its lease has not expired yet. A live holder
 notices only at its next renewal, and works beside the new holder until then:
-stop it instead.
+stop it instead. For a job, this also releases the tick, which another node then
+takes over.
 
 With layout=plain on Redis, every string key counts as a lock, so a force-release
 can delete an application's data. pawl warns of that unless you pass --token.
@@ -68,7 +69,7 @@ Exit code 0: released; 1: the lock has no holder or another one, or you said no.
 			}
 			ctx, stop = context.WithTimeout(c.Context(), g.timeout) // the prompt may have used up the first timeout
 			defer stop()
-			switch err := locks.Steal(ctx, name, h); {
+			switch err := watch.Steal(ctx, locks, name, h); {
 			case errors.Is(err, pawl.ErrNotHeld):
 				return &failure{code: exitConflict,
 					text: fmt.Sprintf("%q is free or has another holder by now, in %s", name, r)}

@@ -1,0 +1,52 @@
+package watch
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/internal/client/plan"
+	"github.com/pawl-lock/pawl/internal/drivers/forwrite"
+)
+
+// Steal is [pawl.Client.Steal] for an operator. If h is the hold of a job's run, it also force-releases the tick of that
+// run. The takeover would otherwise still wait for that to expire.
+func Steal(ctx context.Context, locks *pawl.Client, name string, h pawl.Holder) error {
+	tick, tickHolder := tickOfRun(forwrite.Context(ctx), locks, name, h)
+	if err := locks.Steal(ctx, name, h); err != nil || tick == "" {
+		return err
+	}
+	if err := locks.Steal(ctx, tick, tickHolder); err != nil && !errors.Is(err, pawl.ErrNotHeld) {
+		return fmt.Errorf("%w: the job's lock is released, but its tick may not be: %v", pawl.ErrUnknown, err)
+	}
+	return nil
+}
+
+// tickOfRun returns the name and the holder of the tick or rerun that the process of h is running for the job name. It
+// returns "" if it finds none.
+func tickOfRun(ctx context.Context, locks *pawl.Client, name string, h pawl.Holder) (string, pawl.Holder) {
+	if h.Foreign || h.PID == 0 {
+		return "", pawl.Holder{}
+	}
+	job, err := locks.Job(ctx, name)
+	if err != nil || job.Running == nil {
+		return "", pawl.Holder{}
+	}
+
+	tick := plan.Format(job.Running.Tick)
+	claims := []string{name + "@" + tick}
+	for attempt := job.Running.Attempt; attempt > 0; attempt-- { // A rerun is named after its first attempt.
+		claims = append(claims, fmt.Sprintf("%s@rerun-%d@%s", name, attempt, tick))
+	}
+	for _, claim := range claims {
+		info, err := locks.Inspect(ctx, claim)
+		if err != nil {
+			break
+		}
+		if len(info.Holders) == 1 && info.Holders[0].Host == h.Host && info.Holders[0].PID == h.PID {
+			return claim, info.Holders[0]
+		}
+	}
+	return "", pawl.Holder{}
+}

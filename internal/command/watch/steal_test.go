@@ -1,0 +1,64 @@
+package watch
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/memlock"
+)
+
+func TestForceReleaseOfAJobStartsItsTakeover(t *testing.T) {
+	for name, failures := range map[string]int32{"run": 0, "retry": 1} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				backend := memlock.New()
+				operator := pawl.New(backend)
+				defer operator.Close()
+				ctx, stop := context.WithCancel(t.Context())
+				var nodes sync.WaitGroup
+				defer nodes.Wait()
+				defer stop()
+
+				var calls atomic.Int32
+				for range 2 {
+					nodes.Go(func() {
+						d := backend.Share()
+						locks := pawl.New(d).With(pawl.Options{TTL: time.Hour, Logger: slog.New(slog.DiscardHandler)})
+						defer locks.Close()
+						job := locks.Schedule("job", 24*time.Hour).With(pawl.ScheduleOptions{Retries: 1})
+						job.Run(ctx, func(context.Context) error {
+							switch call := calls.Add(1); {
+							case call <= failures:
+								return errors.New("no paper")
+							case call == failures+1:
+								d.Break(errors.New("killed"))
+								<-ctx.Done()
+							}
+							return nil
+						})
+					})
+				}
+
+				time.Sleep(time.Minute)
+				info, err := operator.Inspect(ctx, "job")
+				if err != nil || len(info.Holders) != 1 {
+					t.Fatal(info, err)
+				}
+				if err := Steal(ctx, operator, "job", info.Holders[0]); err != nil {
+					t.Fatal(err)
+				}
+				time.Sleep(30 * time.Second)
+				if job, err := operator.Job(ctx, "job"); err != nil || job.LastSuccess == nil {
+					t.Errorf("no node has taken the run over: %+v, %v", job.Last, err)
+				}
+			})
+		})
+	}
+}
