@@ -13,6 +13,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/internal/client/history"
+	"github.com/pawl-lock/pawl/internal/client/plan"
 	"github.com/pawl-lock/pawl/internal/command/watch"
 )
 
@@ -40,11 +41,30 @@ func actionsFor(j *watch.Job) []string {
 func subjectOf(action string, j *watch.Job) string {
 	switch {
 	case action == actionRerun && j.Rerunnable != nil:
-		return fmt.Sprint(j.Rerunnable.Tick.UTC().Format(time.RFC3339Nano), "/", j.Rerunnable.Attempt)
+		return subjectOfRerun(*j.Rerunnable)
 	case action == actionResume && j.Pause != nil:
 		return j.Pause.Since.UTC().Format(time.RFC3339Nano)
 	}
 	return ""
+}
+
+func subjectOfRerun(r pawl.JobRun) string { return fmt.Sprint(plan.Format(r.Tick), "/", r.Attempt) }
+
+// mayRerun reports whether j allows a request for one of its rerunnable ticks now.
+func mayRerun(j *watch.Job, r pawl.JobRun) bool { return j.Pause == nil && !r.RerunRequested }
+
+// findSubject reports whether the job still allows the action on s.Subject. For a rerun, it sets s.Rerun.
+func (s *pageData) findSubject() bool {
+	if s.Action != actionRerun {
+		return slices.Contains(actionsFor(s.Job), s.Action) && subjectOf(s.Action, s.Job) == s.Subject
+	}
+	for _, r := range s.Job.RerunnableTicks() {
+		if subjectOfRerun(r) == s.Subject {
+			s.Rerun = r
+			return mayRerun(s.Job, r)
+		}
+	}
+	return false
 }
 
 // serveJobAction shows the confirmation of an action (GET), or performs it (POST).
@@ -57,8 +77,8 @@ func (p *Page) serveJobAction(w http.ResponseWriter, r *http.Request, action str
 	defer stop()
 	err := s.Backend.ReadJob(ctx, s.Name)
 	s.findJob()
-	s.Action = action
-	outdated := s.Job == nil || !slices.Contains(actionsFor(s.Job), action) || subjectOf(action, s.Job) != r.Form.Get("of")
+	s.Action, s.Subject = action, r.Form.Get("of")
+	outdated := s.Job == nil || !s.findSubject()
 	refuse := func(status int, why string) {
 		s.FormError = why
 		s.write(w, status)
@@ -98,7 +118,7 @@ func (p *Page) act(ctx context.Context, s *pageData) (err error) {
 	log := p.opts.Logger.With("store", s.Backend.Name, "name", s.Name, "by", s.Breaker, "reason", s.Reason)
 	switch s.Action {
 	case actionRerun:
-		run := s.Job.Rerunnable
+		run := s.Rerun
 		err = locks.RerunJob(ctx, s.Name, run.Tick, run.Attempt)
 		log = log.With("tick", run.Tick, "attempt", run.Attempt)
 	case actionPause:
@@ -124,7 +144,7 @@ func (s *pageData) jobDialog() g.Node {
 	if s.Impossible {
 		return el("dialog", dialog, head, el("p", class("actions"), button(back, "Show the job")))
 	}
-	return el("dialog", dialog, el("form", attr("method", "post"), attr("action", jobLink(s.Action, s.Job)),
+	return el("dialog", dialog, el("form", attr("method", "post"), attr("action", actionLink(s.Action, s.Job, s.Subject)),
 		head, s.consequences(),
 		el("label", text("Reason, logged with your user name "), code(s.Breaker), text(" "),
 			el("input", attr("name", "reason"), attr("value", s.Reason), flag(s.Action == actionPause, "required"),
@@ -147,13 +167,13 @@ func (s *pageData) consequences() g.Node {
 		return el("p", text("Every tick is skipped until the job is resumed, also after a deployment. "+running))
 	case actionResume:
 		return el("dl", fact("Paused", s.pause(j.Pause)),
-			fact("Effect", text("It continues at its next tick. The ticks of the pause stay skipped")))
+			fact("Effect", text("A run that has stopped is taken over. The ticks of the pause stay skipped, and can be rerun")))
 	}
-	r := j.Rerunnable
-	warning := j.RerunWarning(*j.Rerunnable)
+	r := &s.Rerun
+	warning := j.RerunWarning(*r)
 	return nodes{
 		el("dl", fact("Tick", bold(s.ZonedClock(r.Tick))),
 			fact("Outcome", text(r.Outcome), when(r.Node != "", func() g.Node { return text(" on " + r.Node) }), runError(r)),
-			fact("When", text(j.RerunTiming(*j.Rerunnable)))),
+			fact("When", text(j.RerunTiming(*r)))),
 		when(warning != "", func() g.Node { return el("p", class("danger"), bold("Warning: "), text(warning+".")) })}
 }

@@ -206,9 +206,34 @@ func TestRerunOfACronJobNeedsACall(t *testing.T) {
 	inShop(t, func(s *shop) {
 		s.locks.Schedule("report", time.Hour).RunTick(s.t.Context(), time.Now().Truncate(time.Hour), 0, failing)
 		time.Sleep(5 * time.Second)
-		const advice = "a rerun needs a call of its command before the next tick"
+		const advice = "a rerun needs another call of its command"
 		s.wants("/", "reportfailing")
 		s.submit(s.press("rerun", advice), "rerun", "", asAnn, http.StatusSeeOther)
 		s.wants(reportPage, "requested", advice)
+	})
+}
+
+func TestRerunsAnEarlierTick(t *testing.T) {
+	inShop(t, func(s *shop) {
+		first := time.Now().Truncate(time.Hour)
+		var runsOfFirst atomic.Int64
+		defer s.hourly("report", func(ctx context.Context) error {
+			if pawl.Tick(ctx).Equal(first) && runsOfFirst.Add(1) == 1 {
+				return failing(ctx)
+			}
+			return nil
+		})()
+		time.Sleep(90 * time.Minute)
+		s.wants(reportPage, "report is ok", "Ticks that can be rerun", "failedRerun…no paper")
+		s.wants("/?jobs=all", "ticks that can be rerun: 1")
+		form := s.press("rerun", "no paper", "within an hour")
+		s.submit(form, "rerun", "", asAnn, http.StatusSeeOther)
+		s.wants(reportPage, "faileda rerun is requested")
+		s.submit(form, "rerun", "", asAnn, http.StatusConflict)
+		time.Sleep(time.Hour)
+		s.submit(form, "rerun", "", asAnn, http.StatusConflict)
+		if n := runsOfFirst.Load(); n != 2 {
+			t.Errorf("%sone form has caused %d reruns", testkit.ViolationIf(n > 2), n-1)
+		}
 	})
 }

@@ -8,13 +8,16 @@ import (
 	g "maragu.dev/gomponents"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/internal/client/plan"
 	"github.com/pawl-lock/pawl/internal/command/watch"
 )
 
 // jobLink returns the URL of a job's page, or of an action. An action names the run or the pause that the user has seen.
-func jobLink(route string, j *watch.Job) string {
+func jobLink(route string, j *watch.Job) string { return actionLink(route, j, subjectOf(route, j)) }
+
+func actionLink(route string, j *watch.Job, subject string) string {
 	q := url.Values{"store": {j.Backend.Name}, "name": {j.Name}}
-	if subject := subjectOf(route, j); subject != "" {
+	if subject != "" {
 		q.Set("of", subject)
 	}
 	return link(route, q)
@@ -129,7 +132,27 @@ func (s *pageData) recentRuns() g.Node {
 			el("tbody", flag(!s.Current, "class", "stale"), g.Map(recent, s.recentRun)))
 	}
 	return el("div", id("runs"), class("rows"), el("h2", text("Recent runs")), runs,
-		when(s.Current, func() g.Node { return jobCommands(j) }))
+		when(s.Current, func() g.Node { return nodes{s.rerunnableTicks(j), jobCommands(j)} }))
+}
+
+// rerunnableTicks lists the ticks that can be rerun, each with its button.
+func (s *pageData) rerunnableTicks(j *watch.Job) g.Node {
+	row := func(r pawl.JobRun) g.Node {
+		details := watch.TickDetails(&r)
+		action := when(s.Breaker != "" && mayRerun(j, r), func() g.Node {
+			return anchor(actionLink(actionRerun, j, subjectOfRerun(r)), text("Rerun…"))
+		})
+		return el("tr", el("td", class("tick"), attr("title", plan.Format(r.Tick)), bold(s.Clock(r.Tick.Local()))),
+			el("td", class("state"), text(r.Outcome)), el("td", class("rerun"), action),
+			el("td", class("why"), attr("title", details), text(watch.Abbreviate(details))))
+	}
+	ticks := j.RerunnableTicks()
+	return when(len(ticks) > 0, func() g.Node {
+		head := el("tr", el("th", class("tick"), text("Tick")), el("th", class("state"), text("Outcome")),
+			el("th", class("rerun"), text("Action")), el("th", class("why"), text("Details")))
+		return nodes{el("h2", text("Ticks that can be rerun")), el("table", class("runs"),
+			attr("aria-label", "Ticks that can be rerun"), el("thead", head), el("tbody", g.Map(ticks, row)))}
+	})
 }
 
 func jobCommands(j *watch.Job) g.Node {

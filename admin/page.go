@@ -60,8 +60,10 @@ type pageData struct {
 	Reason    string // as it was typed
 
 	Job        *watch.Job
-	Action     string // on the job, to confirm
-	Impossible bool   // the action cannot be confirmed, because of FormError
+	Action     string      // on the job, to confirm
+	Subject    string      // of Action: see subjectOf
+	Rerun      pawl.JobRun // the tick that Subject names, if Action is a rerun
+	Impossible bool        // the action cannot be confirmed, because of FormError
 }
 
 func (p *Page) pageData(r *http.Request, kind pageKind) *pageData {

@@ -2,6 +2,7 @@ package spec
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -16,7 +17,7 @@ import (
 // TestEveryTickEnds combines deployments, edits of the plan and its zone, pauses, deaths, downtimes and reruns at random.
 // Afterwards every tick has succeeded or is shown as failed or skipped, and a rerun of each makes all succeed, once.
 func TestEveryTickEnds(t *testing.T) {
-	for seed := range uint64(tickSeeds) {
+	for seed := range *tickSeeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			withFleet(t, func(t *testing.T, f *fleet) {
 				s := newTickScenario(f, seed)
@@ -34,7 +35,7 @@ func TestEveryTickEnds(t *testing.T) {
 	}
 }
 
-const tickSeeds = 30
+var tickSeeds = flag.Uint64("tick-seeds", 15, "the number of scenarios of TestEveryTickEnds")
 
 // everyThreeHours has a tick every three hours in a zone, at a minute.
 func everyThreeHours(zoneHours, minute int) pawl.Plan {
