@@ -224,7 +224,7 @@ func TestRerunsAnEarlierTick(t *testing.T) {
 			return nil
 		})()
 		time.Sleep(90 * time.Minute)
-		s.wants(reportPage, "report is ok", "Ticks that can be rerun", "failedRerun…no paper")
+		s.wants(reportPage, "report is ok", "Ticks that can be rerun", "failedno paper")
 		s.wants("/?jobs=all", "ticks that can be rerun: 1")
 		form := s.press("rerun", "no paper", "within an hour")
 		s.submit(form, "rerun", "", asAnn, http.StatusSeeOther)
