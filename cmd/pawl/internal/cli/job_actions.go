@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
 	"github.com/pawl-lock/pawl/internal/client/history"
 	"github.com/pawl-lock/pawl/internal/client/plan"
 	"github.com/pawl-lock/pawl/internal/command/watch"
@@ -158,7 +159,7 @@ func (a jobAction) rerun(c *cobra.Command, o *actionFlags) error {
 // refusalText returns the reason in an error of RerunJob.
 func refusalText(err error) string {
 	why := strings.TrimSuffix(err.Error(), " ("+pawl.ErrInvalid.Error()+")")
-	return strings.TrimPrefix(strings.TrimSuffix(why, " or DeleteResult"), "pawl: ")
+	return console.Reword(strings.TrimPrefix(why, "pawl: "))
 }
 
 // lastAttempt returns the last recent run of tick, or else a run that has only the tick.
