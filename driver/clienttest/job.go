@@ -30,7 +30,7 @@ var jobCases = []Case{
 	},
 	{
 		Name:     "pause and rerun",
-		Sentence: "Another client can pause a job, resume it, and have the skipped tick run once.",
+		Sentence: "Another client can pause a job, resume it, and have a skipped tick run once.",
 		with:     []driver.Kind{driver.Exclusive, driver.Once},
 		needs:    inspects,
 		check:    (*run).pauseAndRerun,
@@ -155,7 +155,7 @@ func (c *run) pauseAndRerun() {
 	}
 	c.retryIfSlow(func() bool {
 		worker := c.node(pawl.Options{})
-		tick := time.Now().Truncate(time.Millisecond)
+		tick := time.Now().Truncate(time.Millisecond).Add(-25 * time.Hour) // An earlier tick has a request of its own.
 		runs := 0
 		call := func() {
 			worker.ScheduleOn(c.name, dailyFrom(tick)).RunTick(c.ctx, tick, c.slack(), func(context.Context) error {

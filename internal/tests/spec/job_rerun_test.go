@@ -514,3 +514,14 @@ func TestTickThatIsRecordedAsSkippedIsRerun(t *testing.T) {
 		wantIs(t, f.rerun(1, 0), nil)
 	})
 }
+
+func TestDeletedJobLeavesNoRequest(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		f.startOn(nil, failJob).shutDown()
+		wantIs(t, f.rerun(0, 1), nil)
+		wantIs(t, f.observer.DeleteJob(t.Context(), "job"), nil)
+		for r, err := range f.backend.ListResults(t.Context(), plan.EntryPrefix) {
+			t.Errorf("%q is left: %v", r.Name, err)
+		}
+	})
+}
