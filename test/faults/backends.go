@@ -61,6 +61,7 @@ type servers struct {
 	switchOver  func()                      // promotes a replica without loss, and leaves the old primary running
 	moveSlot    func(pick int, name string) // migrates a lock to another node
 	setFull     func(full bool)             // puts all primaries at their memory limit, or lifts it
+	evictAll    func()                      // makes a cache evict all that it may
 
 	pausePrimary  func()                                 // pauses the primary for good, and waits until an up-to-date replica has replaced it
 	resumePrimary func(name string, after time.Duration) // pauses the primary of a lock, and resumes it so long after a promotion
@@ -88,9 +89,9 @@ var backends = []backend{
 	{
 		name: "redis", setup: "one server with `appendfsync always`", start: startRedis,
 		queueDelay: 10 * time.Second, crowd: redisCrowd, programs: 4,
-		topologies: map[string]startFunc{"address moved": startRedisPair, "proxied shards": startShards},
+		topologies: map[string]startFunc{"address moved": startRedisPair, "proxied shards": startShards, eviction: startCache},
 		guarantees: map[string]guarantee{"clock ahead": F, "clock back": A, "storage lost": F, "maxmemory": K,
-			"address moved": K, "proxied shards": K},
+			"address moved": K, "proxied shards": K, eviction: K},
 	}, {
 		name: "sentinel", setup: "a primary, two replicas and three Sentinels, with the advised settings", start: startSentinel,
 		queueDelay: 10 * time.Second, crowd: redisCrowd, programs: 4, direct: true,

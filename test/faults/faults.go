@@ -61,6 +61,7 @@ const (
 	primaryResumed = "primary resumed"
 	clockBack      = "clock back"
 	overloaded     = "overload"
+	eviction       = "eviction"
 	denied         = "privileges denied"
 )
 
@@ -180,6 +181,10 @@ var faults = []fault{
 				time.Sleep(time.Duration(s.Pick%7) * time.Millisecond)
 			}
 		},
+	}, {
+		name: eviction, description: "Redis evicts every key that has a TTL", guarantee: none,
+		lossless: true, ttl: longTTL, pause: 700 * time.Millisecond,
+		inject: func(x *experiment, _ *process, _ step) { x.servers.evictAll() },
 	}, {
 		name: denied, description: "privileges denied for longer than the TTL", guarantee: D,
 		effect: workload.Denied, duration: overTTL, pause: 1500 * time.Millisecond,

@@ -52,6 +52,20 @@ func startRedis(t testing.TB) *servers {
 	return s
 }
 
+// startCache starts a Redis that may evict keys with a TTL.
+func startCache(t testing.TB) *servers {
+	const limit = "1gb"
+	r := redistest.Start(t, "--appendonly", "yes", "--appendfsync", "always", "--maxmemory", limit,
+		"--maxmemory-policy", "volatile-random", "--maxmemory-eviction-tenacity", "100")
+	s := staticRedisServers(r.URL, r)
+	s.addrs = []string{r.Addr}
+	s.evictAll = func() {
+		r.Do("CONFIG", "SET", "maxmemory", "1")
+		r.Do("CONFIG", "SET", "maxmemory", limit)
+	}
+	return s
+}
+
 func startRedlock(t testing.TB) *servers {
 	var members []*redistest.Server
 	var addrs []string
