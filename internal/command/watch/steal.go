@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/internal/client/plan"
@@ -29,6 +30,14 @@ func tickOfRun(ctx context.Context, locks *pawl.Client, name string, h pawl.Hold
 	if h.Foreign || h.PID == 0 {
 		return "", pawl.Holder{}
 	}
+
+	// These reads may go to a shard that does not respond, so they leave half of the time to the force-release.
+	if deadline, ok := ctx.Deadline(); ok {
+		var stop context.CancelFunc
+		ctx, stop = context.WithTimeout(ctx, time.Until(deadline)/2)
+		defer stop()
+	}
+
 	job, err := locks.Job(ctx, name)
 	if err != nil || job.Running == nil {
 		return "", pawl.Holder{}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/memlock"
 )
 
@@ -61,4 +62,37 @@ func TestForceReleaseOfAJobStartsItsTakeover(t *testing.T) {
 			})
 		})
 	}
+}
+
+// silentResults never responds to a read of a result, like a cluster that has a job's history on a frozen shard.
+type silentResults struct{ *memlock.Driver }
+
+func (silentResults) Result(ctx context.Context, _ string) (driver.Result, error) {
+	<-ctx.Done()
+	return driver.Result{}, ctx.Err()
+}
+
+func TestForceReleaseNeedsNoJobHistory(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		backend := memlock.New()
+		holder, operator := pawl.New(backend), pawl.New(silentResults{backend.Share()})
+		defer holder.Close()
+		defer operator.Close()
+		if _, err := holder.Mutex("orders").Lock(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		info, err := holder.Inspect(t.Context(), "orders")
+		if err != nil || len(info.Holders) != 1 {
+			t.Fatal(info, err)
+		}
+
+		ctx, stop := context.WithTimeout(t.Context(), 10*time.Second)
+		defer stop()
+		if err := Steal(ctx, operator, "orders", info.Holders[0]); err != nil {
+			t.Error(err)
+		}
+		if info, err := holder.Inspect(t.Context(), "orders"); err != nil || len(info.Holders) > 0 {
+			t.Errorf("the lock is still held: %+v, %v", info.Holders, err)
+		}
+	})
 }
