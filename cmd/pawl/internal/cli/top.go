@@ -48,7 +48,12 @@ each one that needs a password.`,
 						g.log.note("no locks in %s", s.URL)
 					}
 				}
-				if err := top.Plain(c.OutOrStdout(), board.View()); err != nil {
+
+				view := board.View()
+				if failed != nil && len(view.Rows) == 0 { // An empty table would say that no lock is held.
+					return failed
+				}
+				if err := top.Plain(c.OutOrStdout(), view); err != nil {
 					return err
 				}
 				return failed
