@@ -169,14 +169,22 @@ groups:
         annotations:
           summary: 'A lock in {{ $labels.store }} does not change hands, although callers want it. The web UI and "pawl top" show its holder.'
       - alert: PawlJobFailing
-        expr: max by (cluster, namespace, store, name) (pawl_job_failing) == 1
+        # A job has no such gauge during an outage. The second term keeps its alert from ending then, and firing again later.
+        expr: |
+          max by (cluster, namespace, store, name) (pawl_job_failing) == 1
+          or max by (cluster, namespace, store, name) (ALERTS{alertname="PawlJobFailing", alertstate="firing"})
+            and on (cluster, namespace, store) ALERTS{alertname="PawlBackendDown"}
         for: 1m
         keep_firing_for: 2m
         labels: {severity: warning}
         annotations:
           summary: 'The latest tick of the job {{ $labels.name }} has failed, or its runs keep being interrupted. "pawl job -- ''{{ reReplaceAll "''" "''\\''''" $labels.name }}''" shows why.'
       - alert: PawlJobOverdue
-        expr: max by (cluster, namespace, store, name) (pawl_job_overdue) == 1
+        # PawlJobFailing explains the second term.
+        expr: |
+          max by (cluster, namespace, store, name) (pawl_job_overdue) == 1
+          or max by (cluster, namespace, store, name) (ALERTS{alertname="PawlJobOverdue", alertstate="firing"})
+            and on (cluster, namespace, store) ALERTS{alertname="PawlBackendDown"}
         for: 1m
         keep_firing_for: 2m
         labels: {severity: warning}
@@ -184,8 +192,11 @@ groups:
           summary: 'The job {{ $labels.name }} is behind its plan: no node runs it, its lock is held, or a run does not end.'
       - alert: PawlJobPaused
         # A paused job is neither failing nor overdue, so nothing else reports a pause that was forgotten.
-        # With last_over_time, a missed scrape does not start the hour again.
-        expr: max by (cluster, namespace, store, name) (last_over_time(pawl_job_paused[5m])) == 1
+        # With last_over_time, a missed scrape does not start the hour again. PawlJobFailing explains the second term.
+        expr: |
+          max by (cluster, namespace, store, name) (last_over_time(pawl_job_paused[5m])) == 1
+          or max by (cluster, namespace, store, name) (ALERTS{alertname="PawlJobPaused", alertstate="firing"})
+            and on (cluster, namespace, store) ALERTS{alertname="PawlBackendDown"}
         for: 1h
         labels: {severity: info}
         annotations:

@@ -290,6 +290,24 @@ var alertCases = []alertCase{
 	}, firing{alert: failing, begins: minute}, firing{alert: notice, begins: minute}),
 	alerting("a job hangs", 66*minute, func(f *fleet) { f.schedule(f.replica(), minute, hang) },
 		firing{alert: overdue, begins: 61 * minute}),
+	alerting("a job has failed before an outage", 20*minute, func(f *fleet) {
+		f.call(24*time.Hour, time.Now(), minute, fail)
+		f.after(4*minute, func() { f.outage(8 * minute) })
+	}, firing{alert: failing, begins: minute}, firing{alert: down, begins: 5 * minute, ends: 14 * minute}),
+	alerting("a job has failed before an outage, and succeeds after it", 20*minute, func(f *fleet) {
+		f.call(minute, time.Now(), minute, fail)
+		f.after(4*minute, func() { f.outage(5 * minute) })
+		f.after(10*minute, func() { f.node(minute, time.Hour, succeed) })
+	}, firing{alert: failing, begins: minute, ends: 13 * minute}, firing{alert: down, begins: 5 * minute, ends: 11 * minute}),
+	alerting("a job is overdue before an outage", 28*minute, func(f *fleet) {
+		f.node(minute, 2*second, succeed)
+		f.after(14*minute, func() { f.outage(8 * minute) })
+	}, firing{alert: overdue, begins: 11 * minute, leeway: minute}, firing{alert: down, begins: 15 * minute, ends: 24 * minute}),
+	alerting("a job is paused before an outage", 78*minute, func(f *fleet) {
+		f.node(minute, 2*second, succeed)
+		f.check(f.connect().PauseJob(f.ctx, "report", "ann", "upgrade"))
+		f.after(64*minute, func() { f.outage(8 * minute) })
+	}, firing{alert: paused, begins: time.Hour}, firing{alert: down, begins: 65 * minute, ends: 74 * minute}),
 }
 
 func TestAlertRules(t *testing.T) {
