@@ -89,6 +89,25 @@ func TestPrefixSparesTheApplicationsKeys(t *testing.T) {
 	}
 }
 
+// The application's keys look like an index of expired backups, and like the marker of a restart.
+func TestPrefixSparesKeysThatAreNamedLikeBackups(t *testing.T) {
+	t.Parallel()
+	s, raw := start(t)
+	locktest.MakeCache(s, "volatile-lru")
+	do(t, raw, "ZADD", "shop:backups", "1700000000", "monday")
+	do(t, raw, "MSET", "shop:backups:monday", "mine", "shop:restarted", "mine")
+	d := locktest.Open(t, s.URL, &redislock.Options{Prefix: "shop:"})
+	if err := d.PutResult(t.Context(), "payment", []byte("1"), time.Millisecond); err != nil {
+		t.Fatal(err)
+	}
+
+	testkit.Eventually(t, "a sweep", func() bool { return !strings.Contains(s.Do("KEYS", "*"), "{payment}") })
+	if number(t, raw, "EXISTS", "shop:backups", "shop:backups:monday", "shop:restarted") != 3 {
+		t.Fatal("VIOLATION: a sweep has deleted the application's keys")
+	}
+	newContender(t, d, driver.Exclusive, "orders", noWait).get().release()
+}
+
 func TestMigrationSparesTheApplicationsKeys(t *testing.T) {
 	t.Parallel()
 	s, raw := start(t)

@@ -61,7 +61,9 @@ func (s *Server) Saw(r *Request, ttl time.Duration, token int64) {
 }
 
 // markerKey returns the key that tells other processes of a loss. Its value is loss.ttl in milliseconds.
-func (s *Server) markerKey(sh *shard) string { return s.keyAt(sh, s.opts.Prefix+"restarted") }
+func (s *Server) markerKey(sh *shard) string {
+	return s.keyAt(sh, markedKey(s.opts.Prefix, "restarted"))
+}
 
 // isYoung reports whether a server has started so recently that a loss would still hold grants back.
 func (st *status) isYoung() bool {
