@@ -3,6 +3,7 @@ package server_test
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -34,9 +35,8 @@ func TestSlotsAreThoseOfTheServer(t *testing.T) {
 	}
 }
 
-func TestSweepReachesEverySlotOfACluster(t *testing.T) {
-	t.Parallel()
-	c := redistest.NewCluster(t, 3, false, 60_000)
+// sweeperOf makes the nodes of a cluster caches, and connects to them.
+func sweeperOf(t *testing.T, c *redistest.Cluster) *server.Server {
 	for _, node := range c.Primaries {
 		locktest.MakeCache(node, "volatile-lru")
 	}
@@ -52,7 +52,32 @@ func TestSweepReachesEverySlotOfACluster(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer d.Close()
+	t.Cleanup(func() { d.Close() })
+	return sweeper
+}
+
+func TestSweepPassesASlotWhoseMigrationIsStuck(t *testing.T) {
+	t.Parallel()
+	c := redistest.NewCluster(t, 2, false, 60_000)
+	sweeper := sweeperOf(t, c)
+	stuck, next := "pawl:backups"+server.SlotTag(0), "pawl:backups"+server.SlotTag(1)
+	_, from := c.Slot(stuck)
+	to := c.Primaries[1-slices.Index(c.Primaries, from)]
+
+	from.Do("ZADD", stuck, "1", "orders")
+	c.Migrate(0, from, to, func() {
+		from.Do("ZADD", next, "1", "report")
+		sweeper.SweepAll()
+		if strings.Contains(from.Do("KEYS", "*"), next) {
+			t.Error("the index of the next slot was not swept")
+		}
+	})
+}
+
+func TestSweepReachesEverySlotOfACluster(t *testing.T) {
+	t.Parallel()
+	c := redistest.NewCluster(t, 3, false, 60_000)
+	sweeper := sweeperOf(t, c)
 
 	writer := locktest.Open(t, c.URL, nil)
 	put := func(name string, keep time.Duration) {

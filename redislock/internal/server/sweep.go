@@ -47,7 +47,9 @@ func (s *Server) sweep(firstSlot int) error {
 		r := Request{Script: sweepScript, Keys: []string{index}, Args: []string{strconv.Itoa(sweptBackups)}, Slot: index}
 		for removed := int64(sweptBackups); removed == sweptBackups; {
 			reply, err := s.Do(s.Life, r)
-			if err != nil {
+			if refusal, _ := errors.AsType[wire.Refusal](err); misrouted(code(string(refusal))) {
+				break // Its slot is migrating, perhaps for long. The others need not wait.
+			} else if err != nil {
 				return err
 			}
 			removed = reply.Int()
