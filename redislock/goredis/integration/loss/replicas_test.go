@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -230,6 +231,68 @@ func TestWaitLeavesTheApplicationItsPool(t *testing.T) {
 		if !errors.Is(err, pawl.ErrUnavailable) || strings.Contains(err.Error(), "no response to WAIT") {
 			t.Errorf("%s%v", testkit.ViolationIf(err == nil), err)
 		}
+	}
+}
+
+// go-redis keeps the connection of a cancelled call until its WAIT has ended.
+func TestCancelledCallsLeaveTheApplicationItsPool(t *testing.T) {
+	t.Parallel()
+	const size = 6
+	primary, replicas := withReplicas(t, 2)
+	locks := locksOver(t, goredis.New(clientOf(t, primary, redis.Options{PoolSize: size}), nil), time.Minute)
+	hold(t, locks, "any")
+	for _, replica := range replicas {
+		replica.Stop()
+	}
+
+	most := 0
+	for i := range 30 {
+		ctx, cancel := context.WithCancel(t.Context())
+		time.AfterFunc(50*time.Millisecond, cancel)
+		locks.Semaphore(fmt.Sprint("seats:", i), 3).Do(ctx, func(context.Context) error { return nil })
+		most = max(most, strings.Count(primary.Do("CLIENT", "LIST"), "flags=b"))
+	}
+	if most == 0 || most > size/2 {
+		t.Errorf("%d of %d connections have waited at once", most, size)
+	}
+}
+
+// Few requests may wait for replicas at once. A result that queued for its turn would outlast its hold.
+func TestResultsReachThePrimaryWhileNoReplicaConfirms(t *testing.T) {
+	t.Parallel()
+	const runs = 100
+	primary, replicas := withReplicas(t, 2)
+	locks := locksOver(t, goredis.New(clientOf(t, primary, redis.Options{PoolSize: 4}), nil), 30*time.Second)
+
+	var callers sync.WaitGroup
+	var running atomic.Int32
+	work, finish := context.WithCancel(t.Context())
+	defer finish()
+	errs := make([]error, runs)
+	for i := range errs {
+		callers.Go(func() {
+			_, errs[i] = pawl.Once(t.Context(), locks, fmt.Sprint("payment:", i), time.Hour, func(context.Context) (int, error) {
+				running.Add(1)
+				<-work.Done()
+				return i, nil
+			})
+		})
+	}
+	testkit.Eventually(t, "the start of all runs", func() bool { return running.Load() == runs })
+	for _, replica := range replicas {
+		replica.Stop()
+	}
+	finish()
+	callers.Wait()
+
+	for i, err := range errs {
+		if !errors.Is(err, pawl.ErrUnknown) {
+			t.Errorf("%sa result that no replica has: %v", testkit.ViolationIf(err == nil), err)
+		}
+		testkit.Eventually(t, "each result at the primary", func() bool {
+			info, _ := locks.Inspect(t.Context(), fmt.Sprint("payment:", i))
+			return info.Result != nil
+		})
 	}
 }
 
