@@ -25,7 +25,7 @@ type State struct {
 	JobsUnread  error     // why its latest listing of jobs has left out some or all, or nil
 
 	failed     time.Time // when a poll last failed
-	jobsFailed time.Time // when the latest listing of jobs that left some out began
+	jobsFailed time.Time // the end of the last outage, or when the latest listing of jobs that left some out began
 }
 
 // Available reports whether the backend responds.
@@ -34,9 +34,10 @@ func (st State) Available() bool { return st.Err == nil && !st.LastSuccess.IsZer
 // Current reports whether a reading of a lock may be shown as its present state. The zero time stands for no reading.
 func (st State) Current(read time.Time) bool { return st.Err == nil && read.After(st.failed) }
 
-// CurrentJob is Current for a job, which only the listings keep up to date unless it is viewed.
+// CurrentJob is Current for a job, which only the listings keep up to date unless it is viewed. Those are seconds or
+// minutes apart, so a failure that is shorter than pollTimeout does not outdate them.
 func (st State) CurrentJob(read time.Time) bool {
-	return st.Current(read) && !read.Before(st.jobsFailed)
+	return st.Err == nil && !read.IsZero() && !read.Before(st.jobsFailed)
 }
 
 // IsStale reports whether j is only the last known state of a job.
@@ -141,7 +142,10 @@ func (s *Backend) recordResult(err error) {
 	st := &s.state
 	if err != nil {
 		st.Err, st.failed = causeOf(err), time.Now()
-		st.Listed, st.JobsListed = false, false
+		st.Listed = false
+		if st.failed.Sub(st.LastSuccess) >= pollTimeout {
+			st.JobsListed, st.jobsFailed = false, st.failed.Add(1)
+		}
 		return
 	}
 
@@ -164,7 +168,7 @@ func (s *Backend) recordFailedListing(err error) {
 // recordJobListing records how a listing of jobs has ended. The caller holds s.mu.
 func (s *Backend) recordJobListing(began time.Time, unread error) {
 	s.state.JobsListed, s.state.JobsUnread = unread == nil, unread
-	if unread != nil {
+	if unread != nil && began.After(s.state.jobsFailed) {
 		s.state.jobsFailed = began
 	}
 }
