@@ -169,11 +169,10 @@ const skipMark = ' '
 
 // asSkipped returns the record of a tick with the skipMark.
 func asSkipped(record *storedResult) *storedResult {
-	skipped := *record
-	if record.value != nil { // Otherwise the tick is a mutex.
-		skipped.value = append(slices.Clone(record.value), skipMark)
+	if record.value == nil { // The tick is a mutex.
+		return record
 	}
-	return &skipped
+	return &storedResult{keep: record.keep, value: append(slices.Clone(record.value), skipMark)}
 }
 
 // claim acquires the Once of the tick or rerun of c, and sets c.Inherited. It returns a Turn without the job's mutex, or

@@ -17,6 +17,7 @@ import (
 
 // exempt says why a function needs no case.
 var exempt = map[string]string{
+	"pawl.Job.RerunnableTicks":  "its receiver is a result of pawl, not an argument",
 	"pawl.Job.Recent":           "its receiver is a result of pawl, not an argument",
 	"fence.Refused":             "it reads no string of the lease",
 	"fence.WithLease":           "the lease stays the caller's, as any value of a context does",
