@@ -27,9 +27,6 @@ function again. That repeats the function's effects.
 pawl shows the result and asks for confirmation. A script passes --id, so that it
 cannot delete a later result. A Once that is running is never affected.
 
-On etcd, an application's key such as NAME/17/year counts as a result. pawl warns
-of that unless you pass --id.
-
 A schedule keeps its ticks as results, named JOB@TIME. Deleting one needs --tick,
 because a node may then run that tick again. It starts no run: to repeat a tick,
 then use 'pawl job --rerun --tick'.

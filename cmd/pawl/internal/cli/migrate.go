@@ -18,12 +18,15 @@ func newMigrate(g *globals) *cobra.Command {
 		Use:   "migrate",
 		Short: "Copy the locks' data from stored format 1 to the current one",
 		Long: `Copy the Once results, ticks, minimum holds and token floors that are stored in
-format 1 to where this version reads them. You need this only if pawl doctor
-says so. It does not create or change SQL tables: see pawl schema.
+format 1 to where this version reads them. pawl doctor says whether there are
+any. It does not create or change SQL tables: see pawl schema.
 
 It works on Redis, on each member of a quorum, or without a backend, from the old
 default database to the default directory. Stop the old processes first. Nothing
 is deleted, and an interrupted migration can be repeated.
+
+On a Redis that may evict keys, it also backs up the existing results. For that,
+no process has to stop.
 
 Exit code 0: done; 1: an entry was left, because it is in use or unreadable.`,
 		Example: "  pawl migrate --dry-run --backend redis://localhost:6379",

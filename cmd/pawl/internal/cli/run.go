@@ -159,9 +159,10 @@ With --schedule:
   A tick is skipped if the next one becomes due while pawl waits for the backend or for
   an earlier run, unless pawl takes over from a node that has died. If an earlier run was
   the reason and you pass -E, pawl exits with that code instead of 65.
-  No process waits between ticks, so a retry (--retries) or a rerun (pawl job --rerun)
-  needs another call before the next tick. With --min-hold, a blocked tick is skipped
-  despite -w, because a line without --schedule may have run it.
+  No process waits between ticks, so a retry (--retries) needs another call before the
+  next tick. A call whose own tick has ended starts a requested rerun (pawl job --rerun),
+  with that tick in PAWL_TICK. With --min-hold, a blocked tick is skipped despite -w,
+  because a line without --schedule may have run it.
   If the timer adds a random delay, pass its limit as --start-within on every machine.
   A new job needs --backend or PAWL_BACKEND, if only a directory.
   pawl does not follow the variable CRON_TZ: repeat its zone in EXPRESSION.
