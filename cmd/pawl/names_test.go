@@ -63,7 +63,7 @@ func TestUnusualNameOfAJobIsPrintedAndRerun(t *testing.T) {
 		run := []string{"run", "--schedule=@yearly", name, "--", "false"}
 		s.expect(1, "", run...)
 		wantName(t, s.expect(0, "", "jobs", "--json"), name)
-		s.shell(s.proposal(65, "before the next tick: ", run...)).wantCode(0)
+		s.shell(s.proposal(65, "repeat this call: ", run...)).wantCode(0)
 		s.expect(1, "", run...)
 	}
 }

@@ -130,7 +130,7 @@ var cronScenarios = map[string]func(*cronFleet){
 		f.exit(65, "--max-hold 4s", append(others, f.call("--retries", "2"))...)
 		f.want(1, "failing")
 		f.script("code", "0")
-		f.prints("job --rerun hang", 0, "next tick")
+		f.prints("job --rerun hang", 0, "another call")
 		f.exit(0, "", f.call(), f.call(), f.call())
 		f.want(2, "ok")
 	},

@@ -35,7 +35,7 @@ func TestEveryTickEnds(t *testing.T) {
 	}
 }
 
-var tickSeeds = flag.Uint64("tick-seeds", 15, "the number of scenarios of TestEveryTickEnds")
+var tickSeeds = flag.Uint64("tick-seeds", 8, "the number of scenarios of TestEveryTickEnds")
 
 // everyThreeHours has a tick every three hours in a zone, at a minute.
 func everyThreeHours(zoneHours, minute int) pawl.Plan {

@@ -266,14 +266,14 @@ func TestJobShowsSkippedTicks(t *testing.T) {
 func TestDeniedHistoryIsNotPolled(t *testing.T) {
 	withFleet(t, func(t *testing.T, f *fleet) {
 		n := f.add(pawl.Options{})
-		reads := 0
-		n.onHistory(func(context.Context) error { reads++; return pawl.ErrDenied })
+		var reads atomic.Int32
+		n.onHistory(func(context.Context) error { reads.Add(1); return pawl.ErrDenied })
 		n.run(pawl.ScheduleOptions{}, succeed)
 		f.until("1h1m")
-		before := reads
+		before := reads.Load()
 		f.until("1h59m")
-		if reads-before > 6 {
-			t.Error("requests for the history in an idle hour:", reads-before)
+		if reads.Load()-before > 6 {
+			t.Error("requests for the history in an idle hour:", reads.Load()-before)
 		}
 	})
 }

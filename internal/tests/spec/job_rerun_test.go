@@ -280,7 +280,7 @@ func TestHistoryOfManyFailuresIsBounded(t *testing.T) {
 			}
 			return nil
 		})
-		f.until("15m")
+		f.until("5m") // 129 ticks have failed.
 		stored, err := f.backend.Result(t.Context(), "@job:job")
 		wantIs(t, err, nil)
 		if ticks := len(f.job().RerunnableTicks()); len(stored.Value) > 8<<10 || ticks < history.RememberedTicks {
