@@ -4,8 +4,8 @@ go 1.26.0
 
 require (
 	github.com/jackc/pgx/v5 v5.7.5
-	github.com/pawl-lock/pawl v0.0.0-20270105171949-e963f81e3459
-	github.com/pawl-lock/pawl/sqllock v0.0.0-20270105171949-e963f81e3459
+	github.com/pawl-lock/pawl v0.0.0-20270105180557-bcff0ac979c6
+	github.com/pawl-lock/pawl/sqllock v0.0.0-20270105180557-bcff0ac979c6
 )
 
 require (
