@@ -13,6 +13,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
+	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/redislock/internal/holds"
 	"github.com/pawl-lock/pawl/redislock/internal/server"
 )
@@ -76,6 +77,16 @@ func (d *Driver) backUpResults(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// backUpEarlierResults repeats backUpResults until it has succeeded, or a retry is of no use.
+func (d *Driver) backUpEarlierResults() {
+	for {
+		err := d.backUpResults(d.server.Life)
+		if err == nil || server.PermanentClass(err) != nil || !task.Sleep(d.server.Life, time.Minute) {
+			return
+		}
+	}
 }
 
 // ownNames returns the names that begin with prefix and have a lock in pawl's own layout.

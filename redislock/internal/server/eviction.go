@@ -68,6 +68,19 @@ func (s *Server) findEviction(before eviction, info map[string]string, m mode, k
 	return e
 }
 
+// announceBackups calls OnBackups. The other primaries of a cluster have probably changed too, so it probes them first,
+// and one call serves all.
+func (s *Server) announceBackups() {
+	for _, sh := range s.shards.probed() {
+		if !sh.current().eviction.backups {
+			run, _ := s.startProbe(s.keyAt(sh, s.probeKey()), statusOnly)
+			s.awaitRun(s.Life, run)
+		}
+	}
+	s.announcing.Store(false)
+	s.OnBackups()
+}
+
 // protection returns the eviction of the server with a status, allowing for a CROSSSLOT since its probe.
 func (s *Server) protection(st *status) eviction {
 	e := st.eviction

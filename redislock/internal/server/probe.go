@@ -210,6 +210,9 @@ func (s *Server) probeOnce(key string, d depth, deadline time.Time, timeouts int
 		return err
 	}
 	st.eviction = s.findEviction(sh.current().eviction, info, f.mode, keys)
+	if f.mode == single || s.Cluster { // Behind a proxy, a script may run on any shard.
+		st.runLine = runLineOf(info)
+	}
 	sh.replication.observe(info)
 	proxied := f.mode == sharded && !s.hasSlots(info) // The proxy may send WAIT to any server.
 	if s.opts.Replicas == 0 && st.replicas > 0 && !proxied {
@@ -232,8 +235,9 @@ func (s *Server) store(sh *shard, st *status, f *findings, d depth) {
 		return
 	}
 	s.startSweeping()
-	if before != nil && !before.eviction.backups && s.OnBackups != nil {
-		s.Life.Go(s.OnBackups)
+	isNews := before != nil && !before.eviction.backups
+	if isNews && s.OnBackups != nil && s.announcing.CompareAndSwap(false, true) {
+		s.Life.Go(s.announceBackups)
 	}
 }
 

@@ -164,6 +164,15 @@ func (s *Server) mayGrant(ctx context.Context, x *exchange) error {
 		"until the leases that it has lost have ended; an append-only file prevents that", left.Round(100*time.Millisecond)))
 }
 
+// runLineOf returns a line of INFO that a restart changes, or "" if NOSCRIPT shows each restart. Before version 7, a server
+// that has had replicas saves its scripts in its snapshot.
+func runLineOf(info map[string]string) string {
+	if leadingNumber(info["redis_version"]) >= 7 || info["repl_backlog_active"] != "1" {
+		return ""
+	}
+	return "master_replid:" + info["master_replid"] + " "
+}
+
 // sourceFor returns what is sent for a script to the server with a status.
 func (s *Server) sourceFor(script *Script, st *status) source {
 	if !script.grants || st.runID == "" {

@@ -14,7 +14,7 @@ import (
 
 const (
 	refreshInterval = 10 * time.Second
-	catchUpInterval = time.Second // while the only replica of a primary is behind
+	catchUpInterval = time.Second // while replicas are online, and confirm nothing for the moment
 )
 
 // shard is the one server, or a primary of a cluster.
@@ -39,6 +39,7 @@ type status struct {
 	writableReplica bool
 	replicas        int    // that are online
 	settings        string // see assumptions
+	runLine         string // see runLineOf
 
 	loss     loss
 	eviction eviction
@@ -52,14 +53,17 @@ var noStatus status
 // statusChanged is the code with which a script refuses its assumptions: see lua/checks.lua.
 const statusChanged = "PAWLCHANGED"
 
-// assumptions returns the lines of INFO that the script of x must still find, if the status is too old to be trusted. That
-// saves the first request after an idle time the round trip of a probe. A lease does not depend on them.
-func (st *status) assumptions(x *exchange) string {
-	depends := (x.Script.backups || x.Script.grants) && x.Priority != Renewal
-	if !depends || driver.Now().Sub(st.at) <= refreshInterval {
-		return ""
+// assumptions returns the lines of INFO that the script of x must still find. They include the settings if the status is too
+// old to be trusted. That saves the first request after an idle time the round trip of a probe. A lease does not depend on them.
+func (st *status) assumptions(x *exchange) (lines string) {
+	if x.Script.grants {
+		lines = st.runLine
 	}
-	return st.settings
+	depends := (x.Script.backups || x.Script.grants) && x.Priority != Renewal
+	if depends && driver.Now().Sub(st.at) > refreshInterval {
+		lines += st.settings
+	}
+	return lines
 }
 
 // settingsOf returns the lines of INFO on which backups and confirmation depend. A replica that is still loading makes
@@ -159,10 +163,10 @@ func (s *Server) keyAt(sh *shard, name string) string {
 // none.
 func (s *Server) refresh(key string) {
 	sh, now, interval := s.shards.of(key), driver.Now(), refreshInterval
-	if sh.replication.behind.Load() != 0 {
+	last := sh.lastProbe.Load()
+	if sh.replication.behind.Load() != 0 || sh.replication.trialIsDue(driver.Instant(last), now) {
 		interval = catchUpInterval
 	}
-	last := sh.lastProbe.Load()
 	if last == 0 || now.Sub(driver.Instant(last)) < interval || !sh.lastProbe.CompareAndSwap(last, int64(now)) {
 		return
 	}

@@ -188,6 +188,29 @@ func TestEvictionThatIsTurnedOnIsNoticed(t *testing.T) {
 	wantHeld(t, "a lock from before the change", other.Mutex("orders"))
 }
 
+// A scan for the earlier results reads all keys of the cluster.
+func TestPrimariesThatBeginToEvictShareOneScan(t *testing.T) {
+	t.Parallel()
+	d := inACluster(t, "noeviction")
+	locks := locksOver(t, d.open(t))
+	for _, tag := range d.tags {
+		wantOnce(t, locks, tag, 1, 1)
+	}
+	for _, s := range d.primaries {
+		s.Do("CONFIG", "SET", "maxmemory-policy", "volatile-lru")
+	}
+	time.Sleep(11 * time.Second) // A status lasts for ten.
+	wantOnce(t, locks, d.tags[0], 2, 1)
+
+	testkit.Eventually(t, "a backup of each result", func() bool {
+		return !slices.ContainsFunc(d.primaries, func(s *redistest.Server) bool { return backups(s) == nil })
+	})
+	time.Sleep(time.Second) // for any further scans
+	if stats := d.primaries[0].Do("INFO", "commandstats"); !strings.Contains(stats, "cmdstat_scan:calls=1,") {
+		t.Errorf("want one scan:\n%s", stats)
+	}
+}
+
 func TestFirstRequestOfAnIdleClientNoticesEviction(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)

@@ -326,6 +326,31 @@ func TestLocksGoOnWhereWAITIsForbidden(t *testing.T) {
 	}
 }
 
+// The proxy stalls the first trials of WAIT. Later ones work.
+func TestSlowTrialOfWAITIsRepeatedSoon(t *testing.T) {
+	t.Parallel()
+	primary, _ := withReplicas(t, 2)
+	var stalls atomic.Bool
+	stalls.Store(true)
+	proxy := *primary
+	proxy.Addr = redistest.StartRouter(t, func(args []string) (addr, reply string) {
+		if args[0] == "WAIT" && stalls.Load() {
+			<-t.Context().Done()
+		}
+		return primary.Addr, ""
+	})
+	locks := locksOver(t, ways["go-redis"](t, &proxy), time.Minute)
+	hold(t, locks, "while WAIT stalls")
+
+	stalls.Store(false)
+	for end := time.Now().Add(30 * time.Second); waits(primary) < 2; time.Sleep(50 * time.Millisecond) {
+		if time.Now().After(end) {
+			t.Fatal("no lock has waited for a replica")
+		}
+		must(t, "a lock", cycle(t, locks, "report"))
+	}
+}
+
 func TestConfirmationCanBeTurnedOff(t *testing.T) {
 	t.Parallel()
 	primary, replicas := withReplicas(t, 2)

@@ -107,6 +107,24 @@ func TestGrantsWaitAfterARestartFromAnOldSnapshot(t *testing.T) {
 	}
 }
 
+// Before version 7, the snapshot of a server that has had replicas includes its scripts.
+func TestRestartIsNoticedAlthoughTheSnapshotHasTheScripts(t *testing.T) {
+	t.Parallel()
+	for _, way := range []string{"Open", "go-redis", "Redisson"} {
+		t.Run(way, func(t *testing.T) {
+			t.Parallel()
+			s, replicas := withReplicas(t, 1)
+			b := locksOver(t, ways[way](t, s), time.Minute)
+			must(t, "the first lock", cycle(t, b, "any"))
+			s.Do("SAVE")
+			must(t, "the second lock", cycle(t, b, "any"))
+			replicas[0].Kill()
+			s.Restart()
+			wantHeldBack(t, b, "report")
+		})
+	}
+}
+
 func TestProcessThatHasOnlyConnectedNoticesTheLoss(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)

@@ -5,7 +5,7 @@ do
   local key = table.remove(ARGV, #ARGV - 3)
   if key ~= '' and key ~= KEYS[1] then return redis.error_reply('PAWLKEY the key was rewritten') end
 
-  -- Lines of INFO from a probe that is old: see shards.go.
+  -- Lines of INFO from the last probe: see shards.go.
   local lines = table.remove(ARGV, #ARGV - 2)
   if lines ~= '' then
     local memory, replication = redis.pcall('INFO', 'memory'), redis.pcall('INFO', 'replication')
