@@ -81,9 +81,10 @@ func (d *Driver) backUpResults(ctx context.Context) error {
 
 // backUpEarlierResults repeats backUpResults until it has succeeded, or a retry is of no use.
 func (d *Driver) backUpEarlierResults() {
-	for {
+	for retries := 0; ; retries++ {
 		err := d.backUpResults(d.server.Life)
-		if err == nil || server.PermanentClass(err) != nil || !task.Sleep(d.server.Life, time.Minute) {
+		backoff := task.Backoff(time.Second, 10*time.Minute, retries)
+		if err == nil || server.PermanentClass(err) != nil || !task.Sleep(d.server.Life, backoff) {
 			return
 		}
 	}

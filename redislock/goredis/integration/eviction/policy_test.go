@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -86,6 +87,15 @@ func TestOnceIsRefusedAfterAnEvictionBehindAProxy(t *testing.T) {
 		locktest.TurnOver(s, "any")
 	}
 	wantRefusal(t, locks, "after", "proxy", "noeviction")
+	must(t, "Unlock", acquire(t, locks.Mutex("orders")).Unlock())
+}
+
+func TestOnceIsRefusedAfterAnEvictionWithNoMerging(t *testing.T) {
+	s := cache(t, "volatile-lru")
+	locks := locksOver(t, locktest.Open(t, s.URL, &redislock.Options{NoMerging: true}))
+	wantOnce(t, locks, "payment", 1, 1)
+	locktest.EvictAll(t, s)
+	wantRefusal(t, locks, "payment", "NoMerging", "noeviction")
 	must(t, "Unlock", acquire(t, locks.Mutex("orders")).Unlock())
 }
 
@@ -186,6 +196,28 @@ func TestEvictionThatIsTurnedOnIsNoticed(t *testing.T) {
 	other := locksOver(t, locktest.Open(t, s.URL, nil))
 	wantOnce(t, other, "payment", 2, 1)
 	wantHeld(t, "a lock from before the change", other.Mutex("orders"))
+}
+
+func TestScanForEarlierResultsIsRepeatedAfterAFailure(t *testing.T) {
+	t.Parallel()
+	s := redistest.Start(t)
+	var scans atomic.Int32
+	proxy := redis.NewClient(&redis.Options{MaxRetries: -1, Addr: redistest.StartRouter(t, func(args []string) (addr, reply string) {
+		if args[0] == "SCAN" && scans.Add(1) <= 2 {
+			return "", "-BUSY Redis is busy running a script"
+		}
+		return s.Addr, ""
+	})})
+	locks := locksOver(t, over(t, proxy, &redislock.Options{NoMessages: true}))
+	wantOnce(t, locks, "payment", 1, 1)
+
+	locktest.MakeCache(s, "volatile-lru")
+	testkit.Eventually(t, "a backup of the earlier result", func() bool {
+		_, err := locks.Inspect(t.Context(), "any")
+		return err == nil && slices.Contains(backups(s), "pawl:backups:pawl:{payment}")
+	})
+	locktest.EvictAll(t, s)
+	wantOnce(t, locks, "payment", 2, 1)
 }
 
 // A scan for the earlier results reads all keys of the cluster.
