@@ -63,11 +63,15 @@ func (o *actionFlags) applyToAll(c *cobra.Command, g *globals, jobs []watch.Job)
 	failed := o.applyConcurrently(c.Context(), g, locks, changes)
 
 	rows := [][]string{{"NAME", "RESULT"}}
+	unknown := 0
 	for _, change := range changes {
 		switch {
 		case isRefusal(change.err):
 			g.log.alert(refusalText(change.err))
 			failed = cmp.Or(failed, change.err)
+		case errors.Is(change.err, pawl.ErrUnknown):
+			unknown++
+			rows = append(rows, []string{field(change.job.Name), "unknown: the backend has not confirmed the change"})
 		case change.tried && change.err == nil:
 			rows = append(rows, []string{field(change.job.Name), console.Escape(o.describe(change))})
 		}
@@ -75,7 +79,10 @@ func (o *actionFlags) applyToAll(c *cobra.Command, g *globals, jobs []watch.Job)
 	if len(rows) > 1 {
 		err = console.Table(c.OutOrStdout(), rows)
 	}
-	summary := fmt.Sprintf("changed %d of %d jobs in %s", len(rows)-1, len(jobs), t)
+	summary := fmt.Sprintf("changed %d of %d jobs in %s", len(rows)-1-unknown, len(jobs), t)
+	if unknown > 0 {
+		summary += fmt.Sprintf("; %d more may have changed", unknown)
+	}
 	if failed == nil && len(changes) < len(jobs) {
 		summary += "; the others " + o.whyLeftOut()
 	}
