@@ -262,7 +262,7 @@ func (s *Backend) Past(name string) []Past {
 // ForceRelease is [Steal] on behalf of a user, whom the history of the name then shows.
 func (s *Backend) ForceRelease(ctx context.Context, name string, h pawl.Holder, by string) error {
 	began := time.Now()
-	err := Steal(ctx, s.Client, name, h)
+	_, err := Steal(ctx, s.Client, name, h) // The callers report only the release of h.
 	switch {
 	case err == nil:
 		s.recordForced(name, h.ID, began, "force-released by "+by)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -52,8 +53,8 @@ func TestForceReleaseOfAJobStartsItsTakeover(t *testing.T) {
 				if err != nil || len(info.Holders) != 1 {
 					t.Fatal(info, err)
 				}
-				if err := Steal(ctx, operator, "job", info.Holders[0]); err != nil {
-					t.Fatal(err)
+				if warning, err := Steal(ctx, operator, "job", info.Holders[0]); warning != "" || err != nil {
+					t.Fatal(warning, err)
 				}
 				time.Sleep(30 * time.Second)
 				if job, err := operator.Job(ctx, "job"); err != nil || job.LastSuccess == nil {
@@ -88,11 +89,85 @@ func TestForceReleaseNeedsNoJobHistory(t *testing.T) {
 
 		ctx, stop := context.WithTimeout(t.Context(), 10*time.Second)
 		defer stop()
-		if err := Steal(ctx, operator, "orders", info.Holders[0]); err != nil {
+		if _, err := Steal(ctx, operator, "orders", info.Holders[0]); err != nil {
 			t.Error(err)
 		}
 		if info, err := holder.Inspect(t.Context(), "orders"); err != nil || len(info.Holders) > 0 {
 			t.Errorf("the lock is still held: %+v, %v", info.Holders, err)
 		}
 	})
+}
+
+// failingStep fails one kind of request that Steal sends for the tick of a job.
+type failingStep struct {
+	*memlock.Driver
+	step string
+}
+
+var errReset = errors.New("connection reset")
+
+func (d failingStep) Result(ctx context.Context, name string) (driver.Result, error) {
+	switch d.step {
+	case "history":
+		return driver.Result{}, errReset
+	case "backend without histories":
+		return driver.Result{}, errors.ErrUnsupported
+	}
+	return d.Driver.Result(ctx, name)
+}
+
+func (d failingStep) Inspect(ctx context.Context, name string) (driver.Record, error) {
+	if d.step == "read of the tick" && name != "job" {
+		return driver.Record{}, errReset
+	}
+	return d.Driver.Inspect(ctx, name)
+}
+
+func (d failingStep) Release(ctx context.Context, h driver.Hold, end driver.End) error {
+	if d.step == "release of the tick" && h.Name != "job" {
+		return errReset
+	}
+	return d.Driver.Release(ctx, h, end)
+}
+
+func TestForceReleaseReportsATickThatMayStayHeld(t *testing.T) {
+	for step, want := range map[string]struct {
+		warning bool
+		err     error
+	}{
+		"history":                   {warning: true},
+		"read of the tick":          {warning: true},
+		"release of the tick":       {err: pawl.ErrUnknown},
+		"backend without histories": {},
+	} {
+		t.Run(step, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				backend := memlock.New()
+				node := pawl.New(backend).With(pawl.Options{Logger: slog.New(slog.DiscardHandler)})
+				defer node.Close()
+				operator := pawl.New(failingStep{backend.Share(), step})
+				defer operator.Close()
+				go node.Schedule("job", time.Hour).RunTick(t.Context(), time.Now(), 0, func(context.Context) error {
+					<-t.Context().Done()
+					return nil
+				})
+				time.Sleep(time.Second)
+				info, err := node.Inspect(t.Context(), "job")
+				if err != nil || len(info.Holders) != 1 {
+					t.Fatal(info, err)
+				}
+
+				warning, err := Steal(t.Context(), operator, "job", info.Holders[0])
+				if strings.Contains(warning, errReset.Error()) != want.warning || !want.warning && warning != "" {
+					t.Errorf("got the warning %q", warning)
+				}
+				if !errors.Is(err, want.err) || err != nil && !strings.Contains(err.Error(), "the job's lock is released") {
+					t.Errorf("got %v, want %v", err, want.err)
+				}
+				if info, err := node.Inspect(t.Context(), "job"); err != nil || len(info.Holders) > 0 {
+					t.Errorf("the lock is still held: %+v, %v", info.Holders, err)
+				}
+			})
+		})
+	}
 }

@@ -69,12 +69,14 @@ Exit code 0: released; 1: the lock has no holder or another one, or you said no.
 			}
 			ctx, stop = context.WithTimeout(c.Context(), g.timeout) // the prompt may have used up the first timeout
 			defer stop()
-			switch err := watch.Steal(ctx, locks, name, h); {
+			switch warning, err := watch.Steal(ctx, locks, name, h); {
 			case errors.Is(err, pawl.ErrNotHeld):
 				return &failure{code: exitConflict,
 					text: fmt.Sprintf("%q is free or has another holder by now, in %s", name, r)}
 			case err != nil:
 				return r.target.failure(err)
+			case warning != "":
+				g.log.warn("%s", warning)
 			}
 			g.log.detail("%q: force-released from %s", name, describeHolder(h))
 			return nil
