@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/memlock"
 )
 
 // withLateStatus returns h inside a model of echo: the first run does work, and its status is written to the handler's
@@ -67,6 +69,33 @@ func TestLateStatus(t *testing.T) {
 		}), post(), "500 late")
 		s.wantLog("a retry may get 200")
 	})
+}
+
+// failingResults reads results with fail. A retry gets its record without such a read, but not its late status.
+type failingResults struct {
+	*memlock.Driver
+	fail func(context.Context) error
+}
+
+func (d failingResults) Result(ctx context.Context, _ string) (driver.Result, error) {
+	return driver.Result{}, d.fail(ctx)
+}
+
+func TestRetryIsRefusedWhileItsLateStatusCannotBeRead(t *testing.T) {
+	for name, fail := range map[string]func(context.Context) error{
+		"an error": func(context.Context) error { return errors.New("connection reset") },
+		"no response": func(ctx context.Context) error {
+			<-ctx.Done()
+			return ctx.Err()
+		},
+	} {
+		inFakeTime(t, name, func(t *testing.T, s *service) {
+			s.want(s.withLateStatus(s.replica(), func() {}, func() int { return 402 }), post(), "402 late")
+			s.want(s.replicaOn(failingResults{s.backend.Share(), fail}), post(), "503 problem")
+			s.want(s.replica(), post(), "replay 402 problem")
+			s.wantRuns(1)
+		})
+	}
 }
 
 func TestOuterLease(t *testing.T) {
