@@ -3,6 +3,7 @@
 package filelock
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -21,7 +22,7 @@ import (
 
 // Default returns the lock directory of this user on this machine, which pawl run uses: pawl/locks in $XDG_STATE_HOME
 // or ~/.local/state. If that is on a network file system, or there is no home, it is /var/tmp/pawl-UID. Default creates
-// the parent directories.
+// the parent directories, and waits while another process does that.
 //
 // If $XDG_STATE_HOME is another directory in the home, Default joins the two paths by a symbolic link, so that processes
 // without the variable have the same locks. It returns ErrInvalid if both directories exist already, or if it needs
@@ -33,6 +34,11 @@ func Default() (string, error) {
 	dir, usual := defaultPaths()
 	if dir == "" {
 		return temporaryPath()
+	}
+
+	if shared := cmp.Or(usual, dir); !exists(dir) || !exists(shared) {
+		unlock := lockParent(shared)
+		defer unlock()
 	}
 	if err := prepare(dir); err != nil {
 		return "", fmt.Errorf("filelock: no directory for the locks of this machine: %w", markDenied(err))
@@ -109,6 +115,24 @@ func temporaryPath() (string, error) {
 			"service's StateDirectory=", driver.ErrInvalid, dir)
 	}
 	return dir, nil
+}
+
+// lockParent creates the parent of dir and waits for a flock(2) on it. Without that, one process could delete a dangling
+// link whose target another has just created. It reports no error, since the directory may be unusable, as in join.
+func lockParent(dir string) (unlock func()) {
+	parent := filepath.Dir(dir)
+	os.MkdirAll(parent, 0o700)
+	if _, err := resolveTrusted(dir); errors.Is(err, driver.ErrDenied) { // Another user could hold the lock.
+		return func() {}
+	}
+	fd, err := syscall.Open(parent, syscall.O_RDONLY|syscall.O_DIRECTORY|syscall.O_CLOEXEC, 0)
+	if err != nil {
+		return func() {}
+	}
+
+	for syscall.Flock(fd, syscall.LOCK_EX) == syscall.EINTR {
+	}
+	return func() { syscall.Close(fd) }
 }
 
 // prepare creates the parents of dir. If dir is a link whose target not even Open can create, it deletes the link.

@@ -3,12 +3,16 @@
 package filelock_test
 
 import (
+	"bufio"
 	"errors"
+	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/filelock"
@@ -107,6 +111,60 @@ func TestShellAndCronHaveOneDefaultDirectory(t *testing.T) {
 		shells.Wait()
 		wantSameLocks(t, openDefault(t, state), openDefault(t, ""))
 	})
+}
+
+// openDefaults opens the default directory in each home that it reads, and prints its real path. state is the value of
+// XDG_STATE_HOME, in which $HOME is expanded.
+func openDefaults(t *testing.T, state string) {
+	for homes := bufio.NewScanner(os.Stdin); homes.Scan(); {
+		t.Setenv("HOME", homes.Text())
+		t.Setenv("XDG_STATE_HOME", os.ExpandEnv(state))
+		dir, err := filelock.Default()
+		must(t, err)
+		open(t, dir).Close()
+		dir, err = filepath.EvalSymlinks(dir)
+		must(t, err)
+		fmt.Println("opened", dir)
+	}
+}
+
+// The callers differ in their environment, so each is a process. A home may begin with a dangling link.
+func TestConcurrentProcessesOpenOneDefaultDirectory(t *testing.T) {
+	const variable = "PAWL_TEST_STATE"
+	if state, isPeer := os.LookupEnv(variable); isPeer {
+		openDefaults(t, state)
+		return
+	}
+	var peers []*testkit.Peer
+	for _, state := range []string{"", "$HOME/.state", "", "$HOME/.state", "$HOME/.state2"} {
+		cmd := exec.Command(os.Args[0], "-test.run", "^"+t.Name()+"$")
+		cmd.Env = append(os.Environ(), variable+"="+state)
+		peers = append(peers, testkit.StartPeer(t, cmd, time.Minute))
+	}
+
+	for name, link := range map[string]struct{ at, target string }{
+		"a new home":         {},
+		".local was deleted": {".state/pawl", "../../.local/state/pawl/locks"},
+		".state was deleted": {".local/state/pawl", "../../../.state/pawl/locks"},
+	} {
+		for range 100 {
+			home := t.TempDir()
+			if link.at != "" {
+				parent := filepath.Join(home, link.at)
+				must(t, errors.Join(os.MkdirAll(parent, 0o700), os.Symlink(link.target, parent+"/locks")))
+			}
+
+			for _, peer := range peers {
+				peer.Send("%s", home)
+			}
+			first := peers[0].ExpectPrefix("opened ")
+			for _, peer := range peers[1:] {
+				if dir := peer.ExpectPrefix("opened "); dir != first {
+					t.Fatalf("VIOLATION: %s: one process locks in %s, and another in %s", name, first, dir)
+				}
+			}
+		}
+	}
 }
 
 // A command that only reads creates no link.
