@@ -83,8 +83,10 @@ func (t knownTable) keepOnlyClaim(ctx context.Context, tx sqltx.Tx, l *pawl.Leas
 		return fmt.Errorf("fence: %q: %w: %w", l.Name(), ErrReadFirst, err)
 	case errors.Is(err, ErrStale):
 		return errors.Join(workErr, err)
+	case ctx.Err() != nil, errors.Is(err, sql.ErrTxDone), sqltx.Answered(err):
+		return workErr // The function, its context or the server has ended the transaction. Whole finds out which.
 	}
-	return workErr // The function, its context or the server has ended the transaction. Whole finds out which.
+	return checkedFailure(workErr, err) // The connection is lost, so the claim cannot be committed.
 }
 
 // checkedFailure returns the error of an attempt whose function has failed, given the result of committing its claim alone.

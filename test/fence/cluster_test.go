@@ -1,6 +1,7 @@
 package fence_test
 
 import (
+	"bytes"
 	"context"
 	"database/sql"
 	"errors"
@@ -11,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/fence"
 	"github.com/pawl-lock/pawl/fence/sqltx"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
@@ -140,4 +142,66 @@ func TestMariaDBMemberChecksTheClaimOfAFailedFunction(t *testing.T) {
 		t.Errorf("%sgot %v and a balance of %d", testkit.ViolationIf(n != 0), err, n)
 	}
 	wantStatements(t, sqltx.Std(second.DB), statements)
+}
+
+func TestMariaDBMemberLosesTheConnectionAfterAFailedFunction(t *testing.T) {
+	t.Parallel()
+	start := startGalera
+	if sqltest.UsesMySQL() {
+		start = startGroup
+	}
+	member := start(t)[0]
+	d := prepare(t, &database{DB: member.DB(), Table: fence.Table{Dialect: fence.MySQL}})
+	insufficient := errors.New("insufficient funds")
+	locks := newLocks(t)
+
+	for _, fault := range []struct {
+		name, statement string
+		at              testkit.CutPoint
+	}{
+		{"before the work is undone", "ROLLBACK TO SAVEPOINT pawl_work", testkit.BeforeRequest},
+		{"before the commit", "COMMIT", testkit.BeforeRequest},
+		{"after the commit", "COMMIT", testkit.BeforeResponse},
+	} {
+		t.Run(fault.name, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), testkit.Timeout)
+			defer cancel()
+			account := fault.name
+			d.exec(t, "INSERT INTO stock VALUES (?, 0)", account)
+
+			proxy := testkit.StartProxy(t, member.Addr)
+			proxy.Watch(nil, func(_ *testkit.Link, direction testkit.Direction, data []byte) testkit.Action {
+				if direction == testkit.Up && bytes.HasSuffix(data, []byte(fault.statement)) {
+					proxy.CutAt(fault.at)
+				}
+				return testkit.Pass
+			})
+			db, err := sql.Open("mysql", strings.Replace(member.DSN, member.Addr, proxy.Addr, 1))
+			must(t, err)
+			defer db.Close()
+
+			runs := 0
+			err = fence.Do(ctx, db, locks.Mutex(account), func(ctx context.Context, tx *sql.Tx) error {
+				runs++
+				_, err := tx.ExecContext(ctx, "UPDATE stock SET n = -100 WHERE item = ?", account)
+				must(t, err)
+				return insufficient
+			})
+			if !errors.Is(err, insufficient) || errors.Is(err, pawl.ErrUnknown) || runs != 1 {
+				t.Errorf("got %v after %d runs, want the function's error and a known outcome after one", err, runs)
+			}
+			if !strings.Contains(fmt.Sprint(err), "its claim was not confirmed") {
+				t.Errorf("the error %q does not say that the claim was not confirmed", err)
+			}
+
+			// The next claim waits until the server has ended the transaction of the lost connection.
+			must(t, fence.Do(ctx, d.DB, locks.Mutex(account), func(ctx context.Context, tx *sql.Tx) error {
+				balance, err := d.left(ctx, tx, account)
+				if err == nil && balance != 0 {
+					t.Errorf("VIOLATION: the failed function has left a balance of %d", balance)
+				}
+				return err
+			}))
+		})
+	}
 }
