@@ -4,7 +4,7 @@ go 1.26
 
 require (
 	github.com/go-zookeeper/zk v1.0.4
-	github.com/pawl-lock/pawl v0.0.0-20270105180557-bcff0ac979c6
+	github.com/pawl-lock/pawl v0.0.0-20270105192649-5559c3e4e834
 )
 
 require golang.org/x/text v0.23.0 // indirect
