@@ -2,6 +2,7 @@ package workload
 
 import (
 	"cmp"
+	"errors"
 	"slices"
 	"time"
 
@@ -50,10 +51,13 @@ func (a *analysis) checkUnrecorded(c *Call) {
 
 // checkWindow checks the runs after one that is known to be recorded.
 func (a *analysis) checkWindow(recorded *Lease) {
-	window := recorded.Call.Step.window()
+	window, since := recorded.Call.Step.window(), recorded.Granted
+	if errors.Is(recorded.Call.Err, pawl.ErrLost) { // It was recorded under a later hold, and others may have run before that.
+		since = recorded.Call.Ended
+	}
 	for _, l := range a.leases[recorded.Name] {
 		after := l.Granted - recorded.Done
-		if l.Kind != Once || l.Granted <= recorded.Granted || l.Valid == 0 || after > window*98/100-5*time.Millisecond {
+		if l.Kind != Once || l.Granted <= since || l.Valid == 0 || after > window*98/100-5*time.Millisecond {
 			continue
 		}
 		forgotten := window > a.maxTTL && len(a.of(MemberEmptied)) > 0

@@ -384,6 +384,28 @@ func TestUnconfirmedResultMayBeRecordedAfterAnOutage(t *testing.T) {
 	}
 }
 
+func TestOthersMayRunBeforeALostRunIsRecorded(t *testing.T) {
+	locks := []Lock{{Kind: Once, Name: "ON"}}
+	lost := Step{Do: "once", Locks: locks, MaxHold: 30 * millisecond, Work: 8 * second, IgnoresLoss: true}
+	meanwhile, later := Step{Do: "once", Locks: locks}, Step{Do: "once", Locks: locks, At: 8 * second}
+
+	cases := map[string]struct {
+		change   func(lost *Call, other *Lease)
+		rejected bool
+	}{
+		"during the lost run": {func(*Call, *Lease) {}, false},
+		"after its call":      {func(c *Call, l *Lease) { l.Granted = c.Ended + time.Millisecond }, true},
+		"it was not lost":     {func(c *Call, _ *Lease) { c.Err = pawl.ErrUnknown }, true},
+	}
+	for name, c := range cases {
+		t.Run(name, func(t *testing.T) {
+			h := record(t, lost, meanwhile, later)
+			c.change(h.Calls[0], h.Leases[1])
+			expect(t, h, "once", c.rejected)
+		})
+	}
+}
+
 func TestSeveralTooShortTTLsMayCostAnotherLease(t *testing.T) {
 	locks := []Lock{{Kind: Read, Name: mutexName}}
 	long := Step{Do: "lock", Locks: locks, TTL: 3 * second, Work: 5 * second}
