@@ -3,7 +3,7 @@ module github.com/pawl-lock/pawl/admin
 go 1.26.0
 
 require (
-	github.com/pawl-lock/pawl v0.0.0-20270105192649-5559c3e4e834
+	github.com/pawl-lock/pawl v0.0.0-20270105193750-df40d49fa467
 	maragu.dev/gomponents v1.2.0
 )
 

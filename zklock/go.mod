@@ -4,7 +4,7 @@ go 1.26
 
 require (
 	github.com/go-zookeeper/zk v1.0.4
-	github.com/pawl-lock/pawl v0.0.0-20270105192649-5559c3e4e834
+	github.com/pawl-lock/pawl v0.0.0-20270105193750-df40d49fa467
 )
 
 require golang.org/x/text v0.23.0 // indirect
