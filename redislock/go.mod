@@ -3,7 +3,7 @@ module github.com/pawl-lock/pawl/redislock
 go 1.26
 
 require (
-	github.com/pawl-lock/pawl v0.0.0-20270105193750-df40d49fa467
+	github.com/pawl-lock/pawl v0.0.0-20270105215938-0a80ab1d184a
 	github.com/redis/rueidis v1.0.79
 )
 

@@ -5,7 +5,7 @@ go 1.26.0
 require (
 	github.com/go-sql-driver/mysql v1.8.1
 	github.com/jackc/pgx/v5 v5.7.5
-	github.com/pawl-lock/pawl v0.0.0-20270105193750-df40d49fa467
+	github.com/pawl-lock/pawl v0.0.0-20270105215938-0a80ab1d184a
 )
 
 require (

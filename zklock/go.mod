@@ -4,7 +4,7 @@ go 1.26
 
 require (
 	github.com/go-zookeeper/zk v1.0.4
-	github.com/pawl-lock/pawl v0.0.0-20270105193750-df40d49fa467
+	github.com/pawl-lock/pawl v0.0.0-20270105215938-0a80ab1d184a
 )
 
 require golang.org/x/text v0.23.0 // indirect

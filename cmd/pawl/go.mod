@@ -7,12 +7,12 @@ require (
 	github.com/creack/pty v1.1.24
 	github.com/go-analyze/charts v0.6.4
 	github.com/go-sql-driver/mysql v1.11.0
-	github.com/pawl-lock/pawl v0.0.0-20270105193750-df40d49fa467
-	github.com/pawl-lock/pawl/admin v0.0.0-20270105193750-df40d49fa467
-	github.com/pawl-lock/pawl/cronlock v0.0.0-20270105193750-df40d49fa467
-	github.com/pawl-lock/pawl/etcdlock v0.0.0-20270105193750-df40d49fa467
-	github.com/pawl-lock/pawl/s3lock v0.0.0-20270105193750-df40d49fa467
-	github.com/pawl-lock/pawl/zklock v0.0.0-20270105193750-df40d49fa467
+	github.com/pawl-lock/pawl v0.0.0-20270105215938-0a80ab1d184a
+	github.com/pawl-lock/pawl/admin v0.0.0-20270105215938-0a80ab1d184a
+	github.com/pawl-lock/pawl/cronlock v0.0.0-20270105215938-0a80ab1d184a
+	github.com/pawl-lock/pawl/etcdlock v0.0.0-20270105215938-0a80ab1d184a
+	github.com/pawl-lock/pawl/s3lock v0.0.0-20270105215938-0a80ab1d184a
+	github.com/pawl-lock/pawl/zklock v0.0.0-20270105215938-0a80ab1d184a
 	go.yaml.in/yaml/v3 v3.0.6
 	golang.org/x/crypto v0.61.0
 	golang.org/x/text v0.45.0
@@ -75,9 +75,9 @@ require (
 	github.com/inconshreveable/mousetrap v1.1.0 // indirect
 	github.com/mattn/go-isatty v0.0.24
 	github.com/ncruces/go-strftime v1.1.0 // indirect
-	github.com/pawl-lock/pawl/redislock v0.0.0-20270105193750-df40d49fa467
-	github.com/pawl-lock/pawl/sqllock v0.0.0-20270105193750-df40d49fa467
-	github.com/pawl-lock/pawl/sqllock/tables v0.0.0-20270105193750-df40d49fa467
+	github.com/pawl-lock/pawl/redislock v0.0.0-20270105215938-0a80ab1d184a
+	github.com/pawl-lock/pawl/sqllock v0.0.0-20270105215938-0a80ab1d184a
+	github.com/pawl-lock/pawl/sqllock/tables v0.0.0-20270105215938-0a80ab1d184a
 	github.com/redis/rueidis v1.0.80
 	github.com/remyoudompheng/bigfft v0.0.0-20230129092748-24d4a6f8daec // indirect
 	github.com/rogpeppe/go-internal v1.16.0
