@@ -73,13 +73,10 @@ func TestTickIsTakenOverAfterAPause(t *testing.T) {
 			for resume, skipped := range map[string]string{"90m": "", "150m": "2#0 skipped"} {
 				t.Run(fmt.Sprint(way, ",SkipMissed=", o.SkipMissed, ",", resume), func(t *testing.T) {
 					withFleet(t, func(t *testing.T, f *fleet) {
-						f.start(o, succeed).shutDown()
+						first := f.start(o, succeed)
 						f.until("59m")
-						fn, _ := inTurn(succeed, workFor(10*time.Minute))
-						if o.SkipMissed { // It does not run the tick 0.
-							fn = workFor(10 * time.Minute)
-						}
-						old := f.start(o, fn)
+						first.shutDown()
+						old := f.start(o, workFor(10*time.Minute))
 						f.until("1h1s")
 						f.pause()
 						stop(old)
