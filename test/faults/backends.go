@@ -98,21 +98,21 @@ var backends = []backend{
 		topologies: map[string]startFunc{primaryPaused: startSentinel, primaryResumed: startSentinel,
 			"manual failover": startSentinel},
 		guarantees: map[string]guarantee{"failover": K, "lossy failover": F, primaryPaused: K, primaryResumed: F,
-			"manual failover": F, "maxmemory": K, "server restarted": none, "server paused": none, "disk full": none, "storage lost": none},
+			"manual failover": F, "maxmemory": K, restarted: none, "server paused": none, "disk full": none, "storage lost": none},
 	}, {
 		name: "cluster", setup: "three primaries without persistence", start: startCluster,
 		queueDelay: 10 * time.Second, crowd: redisCrowd, programs: 4, direct: true,
 		topologies: map[string]startFunc{"cluster failover": startReplicatedCluster, primaryResumed: startReplicatedCluster},
 		guarantees: map[string]guarantee{"slots moved": K, "cluster failover": K, primaryResumed: F, "maxmemory": K,
-			"server restarted": F, "server paused": none, "disk full": none, "storage lost": none},
+			restarted: F, "server paused": none, "disk full": none, "storage lost": none},
 	}, {
 		name: "file", setup: "a local directory", start: startDirectory, crowd: 16, programs: 3, direct: true,
 		guarantees: map[string]guarantee{
-			"server restarted": none, "server paused": none, "disk full": none, "storage lost": none, denied: none},
+			restarted: none, "server paused": none, "disk full": none, "storage lost": none, denied: none},
 	}, {
 		name: "sqlite", setup: "one file in WAL mode", start: startSQLite, queueDelay: 10 * time.Second, crowd: 8, programs: 3, direct: true,
 		guarantees: map[string]guarantee{
-			"server restarted": none, "server paused": none, "disk full": none, "storage lost": none, denied: none},
+			restarted: none, "server paused": none, "disk full": none, "storage lost": none, denied: none},
 	}, {
 		name: "postgres", setup: "one server", start: startPostgres, queueDelay: 10 * time.Second, crowd: 24, programs: 3,
 		topologies: map[string]startFunc{"address moved": startPostgresPair, denied: startPostgresWithUser},

@@ -56,6 +56,7 @@ func fixed(d time.Duration) func(time.Duration) time.Duration {
 
 const (
 	clientPaused   = "client paused"
+	restarted      = "server restarted"
 	addressMoved   = "address moved"
 	primaryPaused  = "primary paused"
 	primaryResumed = "primary resumed"
@@ -141,7 +142,7 @@ var faults = []fault{
 	},
 
 	{
-		name: "server restarted", description: "server killed and restarted", guarantee: K,
+		name: restarted, description: "server killed and restarted", guarantee: K,
 		effect: workload.MemberEmptied, duration: fixed(100 * time.Millisecond), pause: 2 * time.Second,
 		inject: func(x *experiment, _ *process, s step) {
 			n := x.node(s.Pick)

@@ -104,7 +104,7 @@ func runBackend(b backend, trials []trial, out string, report func(result)) {
 		r.err = errors.Join(err, r.save(dir))
 		r.took = time.Since(began)
 		report(r)
-		if d != shared || !r.passed() || t.destructive() {
+		if d != shared || !r.passed() || !t.leavesServersUsable() {
 			d.stop()
 		}
 	}
