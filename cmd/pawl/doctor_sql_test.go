@@ -28,7 +28,8 @@ func TestCommandsOnABinaryLogOfStatements(t *testing.T) {
 	server := sqltest.StartMariaDB(t, "--log-bin=binlog", "--server-id=1", "--binlog-format=STATEMENT")
 	s := onURL(t, server.URL)
 	s.expect(64, "run the output of pawl schema --dialect mysql --for locks", "run", "x", "--", "true")
-	s.expect(0, "", "seckill", "--stock", "5", "--buyers", "20") // Its tables need not survive a failover.
+	// The tables of a sale need not survive a failover.
+	s.expect(0, "", "seckill", "--backend", server.URL, "--strategy", "lock", "--stock", "5", "--buyers", "20")
 
 	statements := s.expect(0, "", "schema", "--dialect", "mysql", "--for", "locks")
 	execAll(t, server, strings.Split(strings.TrimSuffix(statements, ";\n"), ";\n")...)
