@@ -2,7 +2,6 @@ package resultjson
 
 import (
 	"bytes"
-	"encoding"
 	"encoding/json"
 	"reflect"
 	"strconv"
@@ -38,7 +37,8 @@ func hasLongNumber(text []byte) bool {
 	return false
 }
 
-// convertNumbers replaces each json.Number that the decoder has put into an interface below v.
+// convertNumbers replaces each json.Number that the decoder has put into an interface below v. It leaves a value that
+// its own method has filled, which may have set it to shared data.
 func convertNumbers(v reflect.Value) {
 	if !v.IsValid() || decodesItself(reflect.PointerTo(v.Type())) {
 		return
@@ -70,11 +70,6 @@ func convertNumbers(v reflect.Value) {
 			}
 		}
 	}
-}
-
-// decodesItself reports whether a value has been filled by its own method, which may have set it to shared data.
-func decodesItself(pointer reflect.Type) bool {
-	return pointer.Implements(reflect.TypeFor[json.Unmarshaler]()) || pointer.Implements(reflect.TypeFor[encoding.TextUnmarshaler]())
 }
 
 func numberOf(n json.Number) any {

@@ -3,7 +3,6 @@ package resultjson
 
 import (
 	"cmp"
-	"encoding"
 	"encoding/json"
 	"fmt"
 	"reflect"
@@ -149,13 +148,8 @@ func isVisible(f reflect.StructField) bool {
 }
 
 func (p position) marshalsItself() bool {
-	marshals := func(t reflect.Type) bool {
-		return t.Implements(reflect.TypeFor[json.Marshaler]()) || t.Implements(reflect.TypeFor[encoding.TextMarshaler]())
-	}
 	pointer := reflect.PointerTo(p.t)
-	unmarshals := pointer.Implements(reflect.TypeFor[json.Unmarshaler]()) ||
-		pointer.Implements(reflect.TypeFor[encoding.TextUnmarshaler]())
-	return marshals(p.t) || marshals(pointer) && (p.access == addressable || p.access == addressedHere && unmarshals)
+	return encodesItself(p.t) || encodesItself(pointer) && (p.access == addressable || p.access == addressedHere && decodesItself(pointer))
 }
 
 // hasNoData reports whether t has no size, or only synchronizes.
@@ -168,7 +162,7 @@ func hasNoData(t reflect.Type) bool {
 // isProtobufState reports whether f is one that the generator of protocol buffers adds to the message t.
 func isProtobufState(t reflect.Type, f reflect.StructField) bool {
 	return slices.Contains([]string{"state", "sizeCache", "unknownFields", "extensionFields", "weakFields"}, f.Name) &&
-		reflect.PointerTo(t).Implements(reflect.TypeFor[interface{ ProtoMessage() }]())
+		implements[interface{ ProtoMessage() }](reflect.PointerTo(t))
 }
 
 func withoutPointer(t reflect.Type) reflect.Type {
