@@ -1,5 +1,5 @@
 module github.com/pawl-lock/pawl
 
-go 1.26
+go 1.27.0
 
-require golang.org/x/text v0.23.0
+require golang.org/x/text v0.45.0

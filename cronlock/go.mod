@@ -1,6 +1,6 @@
 module github.com/pawl-lock/pawl/cronlock
 
-go 1.26.0
+go 1.27.0
 
 require (
 	github.com/go-co-op/gocron/v2 v2.16.2

@@ -1,6 +1,6 @@
 module github.com/pawl-lock/pawl/otel
 
-go 1.26
+go 1.27.0
 
 require (
 	github.com/pawl-lock/pawl v0.0.0-20270105215938-0a80ab1d184a

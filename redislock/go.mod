@@ -1,6 +1,6 @@
 module github.com/pawl-lock/pawl/redislock
 
-go 1.26
+go 1.27.0
 
 require (
 	github.com/pawl-lock/pawl v0.0.0-20270105215938-0a80ab1d184a
@@ -9,7 +9,7 @@ require (
 
 require (
 	golang.org/x/sys v0.47.0 // indirect
-	golang.org/x/text v0.41.0 // indirect
+	golang.org/x/text v0.45.0 // indirect
 )
 
 replace github.com/pawl-lock/pawl => ..

@@ -1,6 +1,6 @@
 module github.com/pawl-lock/pawl/s3lock
 
-go 1.26.0
+go 1.27.0
 
 require (
 	github.com/aws/aws-sdk-go-v2 v1.33.0
@@ -25,7 +25,7 @@ require (
 	github.com/aws/aws-sdk-go-v2/service/sso v1.24.10 // indirect
 	github.com/aws/aws-sdk-go-v2/service/ssooidc v1.28.9 // indirect
 	github.com/aws/aws-sdk-go-v2/service/sts v1.33.8 // indirect
-	golang.org/x/text v0.23.0 // indirect
+	golang.org/x/text v0.45.0 // indirect
 )
 
 replace github.com/pawl-lock/pawl => ..

@@ -1,12 +1,12 @@
 module github.com/pawl-lock/pawl/zklock
 
-go 1.26
+go 1.27.0
 
 require (
 	github.com/go-zookeeper/zk v1.0.4
 	github.com/pawl-lock/pawl v0.0.0-20270105215938-0a80ab1d184a
 )
 
-require golang.org/x/text v0.23.0 // indirect
+require golang.org/x/text v0.45.0 // indirect
 
 replace github.com/pawl-lock/pawl => ..

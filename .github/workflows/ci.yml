@@ -30,7 +30,7 @@ jobs:
     timeout-minutes: 120
     # The runner's own system has MySQL, which scripts/apt-install.sh will not replace with MariaDB.
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       # The tests of the command leave orphans to init, and create PID and mount namespaces. etcd's data is in /dev/shm.
       options: --init --privileged --shm-size 4g
     strategy:
@@ -65,5 +65,5 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v7
         with:
-          go-version: "1.26"
+          go-version: "1.27"
       - run: go test . ./internal/tests/spec ./memlock

@@ -154,7 +154,7 @@ func TestPagesCompile(t *testing.T) {
 		write(name, regexp.MustCompile(`(?m)^\t\.`).ReplaceAllString(string(text),
 			"\t"+top+"/.")+map[string]string{"go.work": "\nuse ./pages\n"}[name])
 	}
-	write("pages/go.mod", "module pages\n\ngo 1.26.0\n")
+	write("pages/go.mod", "module pages\n\ngo 1.27.0\n")
 	n := 0
 	for name, page := range pages(t) {
 		if strings.HasPrefix(name, "docs/pitfalls") || strings.HasSuffix(name, ".zh-CN.md") {

@@ -1,6 +1,6 @@
 module github.com/pawl-lock/pawl/redislock/goredis
 
-go 1.26.0
+go 1.27.0
 
 require (
 	github.com/pawl-lock/pawl v0.0.0-20270105215938-0a80ab1d184a
@@ -13,7 +13,7 @@ require (
 	github.com/cespare/xxhash/v2 v2.3.0 // indirect
 	github.com/dgryski/go-rendezvous v0.0.0-20200823014737-9f7001d12a5f // indirect
 	golang.org/x/sys v0.48.0 // indirect
-	golang.org/x/text v0.41.0 // indirect
+	golang.org/x/text v0.45.0 // indirect
 )
 
 replace github.com/pawl-lock/pawl => ../..

@@ -1,6 +1,6 @@
 module github.com/pawl-lock/pawl/test/migrations
 
-go 1.26.0
+go 1.27.0
 
 require (
 	github.com/golang-migrate/migrate/v4 v4.20.1
@@ -20,7 +20,7 @@ require (
 	github.com/mfridman/interpolate v0.2.0 // indirect
 	go.uber.org/multierr v1.11.0 // indirect
 	golang.org/x/sync v0.25.0 // indirect
-	golang.org/x/text v0.44.0 // indirect
+	golang.org/x/text v0.45.0 // indirect
 )
 
 replace (

@@ -1,7 +1,7 @@
 // The path lies below redislock, so that the simulator can implement redislock/internal/wire. The module is not published.
 module github.com/pawl-lock/pawl/redislock/sim
 
-go 1.26.0
+go 1.27.0
 
 require (
 	github.com/pawl-lock/pawl v0.0.0
@@ -12,7 +12,7 @@ require (
 require (
 	github.com/redis/rueidis v1.0.80 // indirect
 	golang.org/x/sys v0.50.0 // indirect
-	golang.org/x/text v0.44.0 // indirect
+	golang.org/x/text v0.45.0 // indirect
 )
 
 replace (

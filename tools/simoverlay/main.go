@@ -21,7 +21,7 @@ import (
 )
 
 // knownVersion is the Go release against whose source the patches were reviewed.
-const knownVersion = "go1.26"
+const knownVersion = "go1.27"
 
 //go:embed runtime.go.txt
 var runtimeAddition string

@@ -34,7 +34,7 @@ func TestSound(t *testing.T) {}
 func inFlakyModule(t *testing.T, s step, statement string) step {
 	s.module, s.packages = t.TempDir(), "."
 	for name, text := range map[string]string{
-		"go.mod": "module flaky\n\ngo 1.26\n", "flaky_test.go": fmt.Sprintf(flaky, statement),
+		"go.mod": "module flaky\n\ngo 1.27\n", "flaky_test.go": fmt.Sprintf(flaky, statement),
 	} {
 		if err := os.WriteFile(filepath.Join(s.module, name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
