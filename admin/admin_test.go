@@ -72,7 +72,7 @@ func (s *shop) get(target string) string {
 // words are those of a page, without its tags.
 func words(page string) string {
 	var b strings.Builder
-	for _, piece := range strings.Split(page, "<") {
+	for piece := range strings.SplitSeq(page, "<") {
 		_, text, _ := strings.Cut(piece, ">")
 		b.WriteString(text)
 	}
@@ -313,7 +313,7 @@ func TestTrustsNoName(t *testing.T) {
 				}
 			}
 		}
-		for _, line := range strings.Split(strings.TrimSpace(pages[len(pages)-1]), "\n") {
+		for line := range strings.SplitSeq(strings.TrimSpace(pages[len(pages)-1]), "\n") {
 			if line != "" && !strings.HasPrefix(line, "data: ") {
 				t.Errorf("the stream has the line %.80q", line)
 			}

@@ -91,7 +91,7 @@ func (u *update) add(x part, sent map[string]string) {
 	same := again && before == ids
 	if !same {
 		u.bodies.WriteString(x.html())
-		for _, id := range strings.Fields(before) {
+		for id := range strings.FieldsSeq(before) {
 			delete(sent, id)
 		}
 	}

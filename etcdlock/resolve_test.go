@@ -20,7 +20,7 @@ func TestOneAddressOfEachIPVersionIsOneHost(t *testing.T) {
 	for list, want := range map[string]bool{"127.0.0.1 127.0.0.2": true, "::1 127.0.0.1 ::2": true,
 		"127.0.0.1 ::1": false, "127.0.0.1 127.0.0.1": false} {
 		var ips []netip.Addr
-		for _, ip := range strings.Fields(list) {
+		for ip := range strings.FieldsSeq(list) {
 			ips = append(ips, netip.MustParseAddr(ip))
 		}
 		if got := areSeveralHosts(ips); got != want {

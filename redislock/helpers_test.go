@@ -55,7 +55,7 @@ func errText(err error) string {
 func scriptCalls(t testing.TB, c rueidis.Client) int64 {
 	t.Helper()
 	n := int64(0)
-	for _, line := range strings.Split(text(t, c, "INFO", "commandstats"), "\r\n") {
+	for line := range strings.SplitSeq(text(t, c, "INFO", "commandstats"), "\r\n") {
 		if rest, ok := strings.CutPrefix(line, "cmdstat_evalsha:calls="); ok {
 			calls, _, _ := strings.Cut(rest, ",")
 			n, _ = strconv.ParseInt(calls, 10, 64)

@@ -17,7 +17,7 @@ import (
 func commands(t testing.TB, info string) map[string]int64 {
 	t.Helper()
 	out := map[string]int64{}
-	for _, line := range strings.Split(info, "\r\n") {
+	for line := range strings.SplitSeq(info, "\r\n") {
 		name, rest, ok := strings.Cut(strings.TrimPrefix(line, "cmdstat_"), ":calls=")
 		if !ok {
 			continue

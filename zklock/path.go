@@ -53,7 +53,7 @@ func cleanRoot(root string) (string, error) {
 	if root[0] != '/' {
 		return "", invalid("a root is an absolute path such as /locks, not %q", root)
 	}
-	for _, e := range strings.Split(root[1:], "/") {
+	for e := range strings.SplitSeq(root[1:], "/") {
 		if e == "" || e == "." || e == ".." ||
 			strings.ContainsFunc(e, func(r rune) bool { return !allowedInPath(r) && r != '%' }) {
 			return "", invalid("the root %q has an element %q, which ZooKeeper refuses", root, e)

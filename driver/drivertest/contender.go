@@ -272,8 +272,7 @@ func (a *contender) what() string { return fmt.Sprintf("a request for %q as %s",
 
 // describe prints an error with the facts that a HeldError carries beside its text.
 func describe(err error) string {
-	var held *driver.HeldError
-	if errors.As(err, &held) {
+	if held, ok := errors.AsType[*driver.HeldError](err); ok {
 		return fmt.Sprintf("%v (by %q, remaining %v, ahead %d, again %v)", err, held.By.ID, held.Remaining, held.Ahead,
 			held.Again)
 	}

@@ -73,7 +73,7 @@ func TestNoMergingKeepsEachScriptToOneName(t *testing.T) {
 func TestServiceWithoutAdminCommands(t *testing.T) {
 	t.Parallel()
 	var args []string
-	for _, command := range strings.Fields("HELLO CLIENT CONFIG INFO SCRIPT COMMAND CLUSTER") {
+	for command := range strings.FieldsSeq("HELLO CLIENT CONFIG INFO SCRIPT COMMAND CLUSTER") {
 		args = append(args, "--rename-command", command, "")
 	}
 	s := redistest.Start(t, args...)

@@ -109,7 +109,7 @@ func schemesRemain(t *testing.T, old, now shell) {
 	}
 	addrs, err := testkit.FreeAddrs(3)
 	must(t, err)
-	for _, scheme := range strings.Fields(list) {
+	for scheme := range strings.FieldsSeq(list) {
 		url := scheme + "://" + addrs[0]
 		switch {
 		case scheme == "mem":

@@ -61,12 +61,12 @@ func RecordOf(name string) Record {
 
 // CutTick splits a name of the form NAME@tick.
 func CutTick(name string) (before string, tick time.Time, ok bool) {
-	at := strings.LastIndexByte(name, '@')
-	if at < 0 {
+	before, after, ok := strings.CutLast(name, "@")
+	if !ok {
 		return "", time.Time{}, false
 	}
-	tick, err := time.Parse(time.RFC3339Nano, name[at+1:])
-	return name[:at], tick, err == nil
+	tick, err := time.Parse(time.RFC3339Nano, after)
+	return before, tick, err == nil
 }
 
 type claimKey struct{}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pawl-lock/pawl/internal/client/plan"
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 )
 
@@ -181,15 +182,11 @@ func (s *Backend) isUnwatchedLongRun(job string, now time.Time) bool {
 
 // JobOfTick returns NAME if name is that of a schedule's tick, NAME@tick, or of a rerun, NAME@rerun-N@tick.
 func JobOfTick(name string) (job string, ok bool) {
-	at := strings.LastIndexByte(name, '@')
-	if at < 0 {
+	before, _, ok := plan.CutTick(name)
+	if !ok {
 		return "", false
 	}
-	_, err := time.Parse(time.RFC3339Nano, name[at+1:])
-	if err != nil {
-		return "", false
-	}
-	return rerunSuffix.ReplaceAllString(name[:at], ""), true
+	return rerunSuffix.ReplaceAllString(before, ""), true
 }
 
 var rerunSuffix = regexp.MustCompile(`@rerun-\d+$`)

@@ -140,7 +140,7 @@ func children(pid int) []int {
 	var all []int
 	for _, f := range files {
 		text, _ := os.ReadFile(f)
-		for _, word := range strings.Fields(string(text)) {
+		for word := range strings.FieldsSeq(string(text)) {
 			if n, err := strconv.Atoi(word); err == nil {
 				all = append(all, n)
 			}

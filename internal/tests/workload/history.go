@@ -3,6 +3,7 @@ package workload
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/pawl-lock/pawl"
@@ -110,10 +111,8 @@ func (l *Lease) String() string { return fmt.Sprintf("%v(%v, token %d)", l.Call,
 
 // reentered reports whether l is nested in outer and uses its hold.
 func (l *Lease) reentered(outer *Lease) bool {
-	for _, carried := range l.Call.Outer {
-		if carried == outer {
-			return l.Hold == outer.Hold && l.Token == outer.Token
-		}
+	if slices.Contains(l.Call.Outer, outer) {
+		return l.Hold == outer.Hold && l.Token == outer.Token
 	}
 	return false
 }

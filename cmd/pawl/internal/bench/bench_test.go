@@ -48,7 +48,7 @@ func TestJSON(t *testing.T) {
 	if err := json.Unmarshal(b.Bytes(), &got); err != nil {
 		t.Fatal(err)
 	}
-	for _, name := range strings.Fields(`case backend client goroutines processes cycles_per_s p50_us p99_us
+	for name := range strings.FieldsSeq(`case backend client goroutines processes cycles_per_s p50_us p99_us
 		max_us commands_per_cycle
 		jain client_cpu_us_per_cycle heap_bytes_per_item goroutines_per_item`) {
 		if _, ok := got[0][name]; !ok {

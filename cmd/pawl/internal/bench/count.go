@@ -95,7 +95,7 @@ func openCounters(ctx context.Context, raw string, sends []string) ([]counter, e
 	scheme, rest, _ := strings.Cut(raw, ":")
 	var out []counter
 	each := func(open func(host string) (counter, error), port string) ([]counter, error) {
-		for _, host := range strings.Split(hosts(rest), ",") {
+		for host := range strings.SplitSeq(hosts(rest), ",") {
 			if _, _, err := net.SplitHostPort(host); err != nil {
 				host = net.JoinHostPort(host, port)
 			}

@@ -43,7 +43,7 @@ func Bars(unit string, labels []string, stacked bool, series ...Series) ([]byte,
 	font := charts.FontStyle{FontSize: 10.5}
 	opt.CategoryAxis = charts.CategoryAxisOption{Labels: labels, LabelCount: len(labels), LabelFontStyle: font}
 	step, steps := scale(longestBar(rows, stacked))
-	opt.ValueAxis = []charts.ValueAxisOption{{Title: unit, Min: charts.Ptr(0.0), Max: charts.Ptr(step * float64(steps)),
+	opt.ValueAxis = []charts.ValueAxisOption{{Title: unit, Min: new(0.0), Max: new(step * float64(steps)),
 		LabelCount: steps + 1, ValueFormatter: number, LabelFontStyle: font, TitleFontStyle: font}}
 	opt.Legend = legend(series)
 	opt.Legend.FontStyle = font
@@ -106,7 +106,7 @@ func Curves(title, axis string, at []int, series ...Series) ([]byte, error) {
 		opt.XAxis.Labels = append(opt.XAxis.Labels, strconv.Itoa(n))
 	}
 	top := math.Ceil(high)
-	opt.YAxis = []charts.YAxisOption{{Min: charts.Ptr(0.0), Max: &top, LabelCount: int(top) + 1,
+	opt.YAxis = []charts.YAxisOption{{Min: new(0.0), Max: &top, LabelCount: int(top) + 1,
 		ValueFormatter: func(v float64) string { return number(math.Pow(10, v)) }}}
 	opt.Legend = legend(series)
 	opt.Legend.Offset = charts.OffsetStr{Top: "28"}

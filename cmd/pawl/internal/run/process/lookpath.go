@@ -15,8 +15,7 @@ func LookPath(name string) (string, error) {
 	if err == nil {
 		return path, nil
 	}
-	var e *exec.Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*exec.Error](err); ok {
 		err = e.Err
 	}
 	code := NotFound

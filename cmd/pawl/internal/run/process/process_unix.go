@@ -52,8 +52,7 @@ func Start(c Command, killAt int64) (*Process, error) {
 	closeStrays()
 	fail := func(err error) (*Process, error) {
 		p.Close()
-		var se *StartError
-		if !errors.As(err, &se) {
+		if _, ok := errors.AsType[*StartError](err); !ok {
 			err = &StartError{Path: c.Path, Code: 70, Err: err}
 		}
 		return nil, err
