@@ -5,7 +5,7 @@ go 1.27.0
 require (
 	github.com/go-sql-driver/mysql v1.8.1
 	github.com/jackc/pgx/v5 v5.7.5
-	github.com/pawl-lock/pawl v0.0.0-20270105215938-0a80ab1d184a
+	github.com/pawl-lock/pawl v0.0.0-20270107225907-6700bd1471e8
 )
 
 require (

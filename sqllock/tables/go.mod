@@ -4,8 +4,8 @@ go 1.27.0
 
 require (
 	github.com/jackc/pgx/v5 v5.7.5
-	github.com/pawl-lock/pawl v0.0.0-20270105215938-0a80ab1d184a
-	github.com/pawl-lock/pawl/sqllock v0.0.0-20270105215938-0a80ab1d184a
+	github.com/pawl-lock/pawl v0.0.0-20270107225907-6700bd1471e8
+	github.com/pawl-lock/pawl/sqllock v0.0.0-20270107225907-6700bd1471e8
 )
 
 require (
