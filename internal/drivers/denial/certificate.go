@@ -22,10 +22,15 @@ func IsServerCertificate(err error) bool {
 }
 
 // isClientCertificate reports whether the server has refused the certificate of the client. Package tls has no exported type
-// for that alert.
+// for that alert. In TLS 1.2, the alert for a missing certificate is a handshake failure. Its other cause is a lack of common
+// ciphers, which no retry fixes either.
 func isClientCertificate(err error) bool {
 	op, ok := errors.AsType[*net.OpError](err)
-	return ok && op.Op == "remote error" && strings.Contains(op.Err.Error(), "certificate")
+	if !ok || op.Op != "remote error" {
+		return false
+	}
+	alert := op.Err.Error()
+	return strings.Contains(alert, "certificate") || alert == "tls: handshake failure"
 }
 
 // IsGRPCCertificate is IsCertificate for gRPC, which keeps only the text of a failed attempt to connect.
