@@ -35,6 +35,9 @@ func startPeer(t *testing.T, db rowtest.Database, clock, zone string) *testkit.P
 	u, _ := url.Parse(db.URL)
 	scheme := map[sqltx.Dialect]string{sqltx.PostgreSQL: "jdbc:postgresql://", sqltx.MySQL: "jdbc:mariadb://"}
 	location, user := scheme[db.Dialect]+u.Host+u.Path, u.User.Username()
+	if db.Dialect == sqltx.MySQL {
+		location += "?sslMode=disable" // MariaDB's driver requires TLS by default.
+	}
 	password, _ := u.User.Password()
 	cmd := java.Command(location, user, password, clock)
 	cmd.Env = append(os.Environ(), "TZ="+zone)
