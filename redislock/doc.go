@@ -53,8 +53,8 @@
 //   - Redisson's holds have no pawl token, unless both sides use its counter (Options.Fenced).
 //   - For the prefix of a NameMapper use Options.Prefix, and not a hook of the client. Behind a hook, the sides exclude
 //     each other, but share neither the fair queue, nor the set of permits, nor that counter.
-//   - Redisson's renewal of a read lock sets the lock's TTL to its lockWatchdogTimeout. So a read lease is granted for
-//     at most 30 s, the default, at a time. If you have lowered that setting, use no longer TTL for pawl's readers.
+//   - Up to 4.8, Redisson's renewal of a read lock sets the lock's TTL to its lockWatchdogTimeout. So a read lease is granted
+//     for at most 30 s, the default, at a time. If you have lowered that setting, use no longer TTL for pawl's readers.
 //   - Redisson expires permits by the clock of its JVM. Keep that within a third of the TTL of the server's.
 //   - A semaphore that pawl creates stays, like Redisson's. Any key with an integer counts as a semaphore, and
 //     keeps its limit unless it has pawl's marker. To change the limit of a semaphore without one, as after an

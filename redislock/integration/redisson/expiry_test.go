@@ -6,7 +6,6 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/redislock"
 	"github.com/pawl-lock/pawl/redislock/redistest"
 )
@@ -51,8 +50,7 @@ func TestSharedExpiry(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.Do("PEXPIRE", "catalog", "7200000") // so that Redisson's renewal shows
-	testkit.Eventually(t, "Redisson's renewal", func() bool { time.Sleep(some); return pttl("catalog") <= time.Hour })
+	s.Do("PEXPIRE", "catalog", "30000") // This imitates the renewal of Redisson up to 4.8. The peer's never shortens a TTL.
 	if left, trusted := pttl("catalog"), grant.Sent.Add(grant.TTL).Until(); trusted > left+time.Second {
 		t.Errorf("VIOLATION: a writer gets in after %v, and pawl's reader trusts its lease for %v", left, trusted)
 	}

@@ -56,8 +56,8 @@ type form struct {
 // all is the limit of a read-write lock. A writer has this weight.
 const all = 1_000_000_000
 
-// redissonWatchdog is the default of Redisson's lockWatchdogTimeout. When Redisson renews a read lock, it sets the TTL
-// of the whole lock to that, even if this shortens it. So no reader may rely on more.
+// redissonWatchdog is the default of Redisson's lockWatchdogTimeout. When Redisson up to 4.8 renews a read lock, it sets
+// the TTL of the whole lock to that, even if this shortens it. So no reader may rely on more.
 const redissonWatchdog = 30 * time.Second
 
 // Whether a mutex keeps the order of its waiters even if they poll.
