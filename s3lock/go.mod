@@ -8,7 +8,7 @@ require (
 	github.com/aws/aws-sdk-go-v2/credentials v1.17.53
 	github.com/aws/aws-sdk-go-v2/service/s3 v1.73.0
 	github.com/aws/smithy-go v1.22.1
-	github.com/pawl-lock/pawl v0.0.0-20270107225907-6700bd1471e8
+	github.com/pawl-lock/pawl v0.0.0-20270107235616-fe246af75ca0
 )
 
 require (

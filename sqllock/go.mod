@@ -5,7 +5,7 @@ go 1.27.0
 require (
 	github.com/go-sql-driver/mysql v1.8.1
 	github.com/jackc/pgx/v5 v5.7.5
-	github.com/pawl-lock/pawl v0.0.0-20270107225907-6700bd1471e8
+	github.com/pawl-lock/pawl v0.0.0-20270107235616-fe246af75ca0
 )
 
 require (

@@ -4,7 +4,7 @@ go 1.27.0
 
 require (
 	github.com/go-zookeeper/zk v1.0.4
-	github.com/pawl-lock/pawl v0.0.0-20270107225907-6700bd1471e8
+	github.com/pawl-lock/pawl v0.0.0-20270107235616-fe246af75ca0
 )
 
 require golang.org/x/text v0.45.0 // indirect

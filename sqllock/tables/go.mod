@@ -4,8 +4,8 @@ go 1.27.0
 
 require (
 	github.com/jackc/pgx/v5 v5.7.5
-	github.com/pawl-lock/pawl v0.0.0-20270107225907-6700bd1471e8
-	github.com/pawl-lock/pawl/sqllock v0.0.0-20270107225907-6700bd1471e8
+	github.com/pawl-lock/pawl v0.0.0-20270107235616-fe246af75ca0
+	github.com/pawl-lock/pawl/sqllock v0.0.0-20270107235616-fe246af75ca0
 )
 
 require (
