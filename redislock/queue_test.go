@@ -157,6 +157,12 @@ func TestThousandWaitersDoNotPoll(t *testing.T) {
 		testkit.Eventually(t, "the holder's check", func() bool {
 			return commands(t, text(t, raw, "INFO", "commandstats"))["hexists"] > 0
 		})
+		// The server did not know the script of the first check, so that has started a probe in the background.
+		testkit.Eventually(t, "the end of the probes", func() bool {
+			reads := commands(t, text(t, raw, "INFO", "commandstats"))["get"]
+			time.Sleep(200 * time.Millisecond)
+			return commands(t, text(t, raw, "INFO", "commandstats"))["get"] == reads
+		})
 		clients := text(t, raw, "CLIENT", "LIST", "TYPE", "pubsub")
 		if n := strings.Count(clients, "\n"); n != 2 {
 			t.Errorf("%d names: %d connections listen, 1 for each process should do:\n%s", names, n, clients)
