@@ -525,3 +525,94 @@ func TestDeletedJobLeavesNoRequest(t *testing.T) {
 		}
 	})
 }
+
+// Without states, only the list of runs shows that a skipped tick was rerun.
+func TestHistoryWithoutStatesDoesNotOfferATickThatMayHaveBeenRerun(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		f.startOn(nil, succeed).shutDown()
+		f.until("2h")
+		f.startOn(nil, succeed)
+		wantIs(t, f.rerun(1, 0), nil)
+		f.until("14h1m")
+		f.wantRerunnable("")
+		f.dropStates()
+		wantSafe(t, "rerunnable ticks", len(f.job().RerunnableTicks()), 0)
+		wantIs(t, f.rerun(1, 0), pawl.ErrInvalid)
+	})
+}
+
+func TestOnlyNodeRunsTheTickThatPassesDuringItsRerun(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		fn, _ := inTurn(failJob, workFor(10*time.Minute), succeed)
+		f.start(pawl.ScheduleOptions{SkipMissed: true}, fn)
+		f.until("115m")
+		wantIs(t, f.rerun(1, 1), nil)
+		f.until("130m")
+		f.wantRecent("2#1 succeeded, 1#2 succeeded, 1#1 failed")
+	})
+}
+
+// Nodes that poll together can each get one of the two locks of a run.
+func TestRerunThatFindsALockHeldIsSoonTriedAgain(t *testing.T) {
+	for _, held := range []time.Duration{100 * time.Millisecond, 30 * time.Minute} {
+		withFleet(t, func(t *testing.T, f *fleet) {
+			f.startOn(nil, failJob).shutDown()
+			wantIs(t, f.rerun(0, 1), nil)
+			blocker, err := f.observer.Mutex("job").Lock(t.Context())
+			wantIs(t, err, nil)
+
+			fn, calls := counted(succeed)
+			n := f.startOn(nil, fn)
+			time.Sleep(held)
+			if tries := n.Calls("Try"); tries > 3*100 { // A poll sends three.
+				t.Errorf("%d requests for locks in %v", tries, held)
+			}
+			wantIs(t, blocker.Unlock(), nil)
+			time.Sleep(min(20*held, 30*time.Second))
+			wantCalls(t, calls, 1)
+		})
+	}
+}
+
+// The history has lost the rerun, so the request seems to wait.
+func TestRecordedRerunIsTriedOnce(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		fn, calls := inTurn(failJob, succeed)
+		old := f.startOn(nil, fn)
+		stale, err := f.backend.Result(t.Context(), "@job:job")
+		wantIs(t, err, nil)
+		wantIs(t, f.rerun(0, 1), nil)
+		f.until("1m")
+		old.shutDown()
+		wantIs(t, f.backend.PutResult(t.Context(), stale.Name, append([]byte("01"), stale.Value[2:]...), time.Hour), nil)
+
+		n := f.startOn(nil, fn)
+		tries, writes := n.Calls("Try"), n.Calls("PutResult")
+		f.until("59m")
+		want(t, "further requests for locks", n.Calls("Try")-tries, 0)
+		want(t, "further writes", n.Calls("PutResult")-writes, 0)
+		wantCalls(t, calls, 2)
+	})
+}
+
+// An interruption uses no attempt, so the takeover fails as the attempt that the request names.
+func TestRequestThatWasReadDuringATakeoverIsServed(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		first, _ := inTurn(failJob, workFor(time.Hour))
+		old := f.startOn(nil, first)
+		f.until("61m")
+		old.shutDown()
+		wantIs(t, f.rerun(1, 1), nil)
+		wantIs(t, f.rerun(0, 1), nil)
+
+		f.add(pawl.Options{}).run(pawl.ScheduleOptions{Grace: time.Hour}, func(_ context.Context, n *jobNode) error {
+			n.stop()
+			time.Sleep(10 * time.Minute)
+			return errNoPaper
+		})
+		f.until("62m")
+		f.startOn(dailyAt(23), succeed) // It does not wait for the tick.
+		f.until("75m")
+		f.wantRecent("1#2 succeeded, 1#1 failed, 1#1 interrupted, 0#2 succeeded, 0#1 failed")
+	})
+}

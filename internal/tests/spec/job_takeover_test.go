@@ -142,7 +142,7 @@ func TestTickThatNoNodeTakesOverHasFailed(t *testing.T) {
 // The run has succeeded and recorded its tick, but its node dies before it can store that.
 func TestRecordedTickOfAnEarlierPlanIsNotTakenOver(t *testing.T) {
 	for _, edited := range []pawl.Plan{dailyAt(2), plan.Every(7 * time.Hour)} {
-		for _, restart := range []string{"3h5m", "6h59m"} { // before and after its record has expired
+		for _, restart := range []string{"3h1m40s", "3h5m", "6h59m"} { // before its next tick, after it, and without its record
 			withFleet(t, func(t *testing.T, f *fleet) {
 				f.until("3h")
 				n := f.add(pawl.Options{})
@@ -217,4 +217,56 @@ func TestTicksOfADowntimeAreSkipped(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The run has recorded its tick, but its node has stopped before it could store that. A pause then delays the takeover
+// until that record has expired, while the history of the edited plan still remembers the tick.
+func TestTickIsNotTakenOverAfterItsRecordHasExpired(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		f.until("3h")
+		f.startOn(plan.Every(time.Minute), func(_ context.Context, n *jobNode) error {
+			n.onHistory(func(context.Context) error { return errors.New("killed") })
+			n.stop()
+			return nil
+		})
+		f.until("3h1m40s")
+		f.pause()
+		fn, calls := counted(succeed)
+		f.startOn(dailyAt(2), fn)
+		f.until("6h")
+		f.resume()
+		f.until("6h1m")
+		wantCalls(t, calls, 0)
+		want(t, "a takeover is expected", f.job().Last.NextAttempt, time.Time{})
+	})
+}
+
+// The pause ends before the waiting node has read the history, so only its refusal shows that it was up during the run.
+func TestTickIsTakenOverAfterAShortPauseWithSkipMissed(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		o := pawl.ScheduleOptions{SkipMissed: true}
+		fn, calls := inTurn(func(ctx context.Context, n *jobNode) error {
+			time.Sleep(time.Minute)
+			f.pause()
+			n.stop()
+			return hang(ctx)
+		}, succeed)
+		f.startThree(o, fn)
+		f.until("61m1s")
+		f.resume()
+		f.until("62m")
+		wantCalls(t, calls, 2)
+		f.wantSuccess(1)
+	})
+}
+
+func TestUndoneEditDropsNoTick(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		f.startOn(dailyAt(4), succeed).shutDown()
+		f.until("3h30m")
+		f.startOn(dailyAt(3), succeed).shutDown()
+		f.startOn(dailyAt(4), succeed).shutDown()
+		f.until("4h1m") // The tick is due, and the next node runs it.
+		f.wantRecent("")
+	})
 }
