@@ -14,8 +14,9 @@ import (
 	"github.com/pawl-lock/pawl"
 )
 
-// TestEveryTickEnds combines deployments, edits of the plan and its zone, pauses, deaths, downtimes and reruns at random.
-// Afterwards every tick has succeeded or is shown as failed or skipped, and a rerun of each makes all succeed, once.
+// TestEveryTickEnds combines deployments, edits of the plan and its zone, pauses, deaths, downtimes, outages and reruns at
+// random. Afterwards every tick has succeeded or is shown as failed or skipped, and a rerun of each makes all succeed, once.
+// In every other scenario the plans have a gap of several days.
 func TestEveryTickEnds(t *testing.T) {
 	for seed := range *tickSeeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -35,7 +36,12 @@ func TestEveryTickEnds(t *testing.T) {
 	}
 }
 
-var tickSeeds = flag.Uint64("tick-seeds", 8, "the number of scenarios of TestEveryTickEnds")
+var tickSeeds = flag.Uint64("tick-seeds", 16, "the number of scenarios of TestEveryTickEnds")
+
+const (
+	scenarioWork = 10*time.Minute + time.Millisecond
+	scenarioTTL  = 2 * time.Minute
+)
 
 // everyThreeHours has a tick every three hours in a zone, at a minute.
 func everyThreeHours(zoneHours, minute int) pawl.Plan {
@@ -43,12 +49,23 @@ func everyThreeHours(zoneHours, minute int) pawl.Plan {
 	return planFunc(func(t time.Time) time.Time { return t.Add(-offset).Truncate(3 * time.Hour).Add(3*time.Hour + offset) })
 }
 
+// withGap is p without its ticks from one time until another.
+func withGap(p pawl.Plan, from, until time.Time) pawl.Plan {
+	return planFunc(func(t time.Time) time.Time {
+		if next := p.Next(t); next.Before(from) || !next.Before(until) {
+			return next
+		}
+		return p.Next(until.Add(-1))
+	})
+}
+
 // tickScenario is one run of TestEveryTickEnds. It lasts less than 30 ticks, so the job remembers all.
 type tickScenario struct {
 	*fleet
 	random  *rand.Rand
 	options pawl.ScheduleOptions
-	plan    pawl.Plan // of the last deployment
+	plan    pawl.Plan     // of the last deployment
+	gap     time.Duration // of every plan, after the first 12 hours
 	live    []*jobNode
 	paused  bool
 
@@ -58,16 +75,23 @@ type tickScenario struct {
 	mu        sync.Mutex
 	log       string
 	running   map[*jobNode]bool
+	runEnds   time.Time // of the last run, if nothing stops it
 	succeeded map[time.Time]bool
 	healthy   bool // every run succeeds
 }
 
 func newTickScenario(f *fleet, seed uint64) *tickScenario {
-	s := &tickScenario{fleet: f, random: rand.New(rand.NewPCG(seed, 0)), plan: everyThreeHours(0, 0), countedTo: time.Now(),
+	s := &tickScenario{fleet: f, random: rand.New(rand.NewPCG(seed, 0)), gap: time.Duration(seed%2) * 5 * day, countedTo: time.Now(),
 		owed: map[time.Time]bool{}, running: map[*jobNode]bool{}, succeeded: map[time.Time]bool{}}
 	s.options = pawl.ScheduleOptions{SkipMissed: s.random.IntN(4) == 0, Attempts: s.random.IntN(4), Retries: s.random.IntN(2)}
+	s.plan = s.newPlan(0, 0)
 	s.startNode()
 	return s
+}
+
+func (s *tickScenario) newPlan(zoneHours, minute int) pawl.Plan {
+	from := s.epoch.Add(12 * time.Hour)
+	return withGap(everyThreeHours(zoneHours, minute), from, from.Add(s.gap))
 }
 
 func (s *tickScenario) note(format string, args ...any) {
@@ -85,9 +109,10 @@ func (s *tickScenario) work(ctx context.Context, n *jobNode) error {
 		s.t.Errorf("VIOLATION: the tick %v has succeeded, or overlaps another run", tick)
 	}
 	s.owed[tick], s.running[n] = true, true
+	s.runEnds = time.Now().Add(scenarioWork)
 	s.mu.Unlock()
 
-	err := workFor(10*time.Minute+time.Millisecond)(ctx, n)
+	err := workFor(scenarioWork)(ctx, n)
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -101,7 +126,7 @@ func (s *tickScenario) work(ctx context.Context, n *jobNode) error {
 
 func (s *tickScenario) startNode() {
 	s.note("node %d starts, next %v", len(s.nodes), s.plan.Next(time.Now()).UTC())
-	n := s.add(pawl.Options{TTL: 2 * time.Minute})
+	n := s.add(pawl.Options{TTL: scenarioTTL})
 	n.plan = s.plan
 	s.live = append(s.live, n.run(s.options, s.work))
 	synctest.Wait()
@@ -171,11 +196,11 @@ func (s *tickScenario) step() {
 		s.pass(time.Duration(s.random.IntN(60)) * time.Second)
 	}
 
-	switch s.random.IntN(8) {
+	switch s.random.IntN(10) {
 	case 0:
 		s.deploy(s.plan)
 	case 1, 2:
-		s.deploy(everyThreeHours(s.random.IntN(3), s.random.IntN(3)))
+		s.deploy(s.newPlan(s.random.IntN(3), s.random.IntN(3)))
 	case 3, 4:
 		s.setPaused(!s.paused)
 	case 5:
@@ -188,7 +213,30 @@ func (s *tickScenario) step() {
 		if ticks := s.job().RerunnableTicks(); len(ticks) > 0 && !s.paused {
 			s.request(ticks[s.random.IntN(len(ticks))])
 		}
+	case 8, 9:
+		s.outage()
 	}
+}
+
+// outage cuts all nodes off for longer than the TTL. A run in progress mostly returns just after the outage has begun.
+func (s *tickScenario) outage() {
+	s.mu.Lock()
+	runEnds := s.runEnds
+	s.mu.Unlock()
+	if s.random.IntN(4) > 0 {
+		s.pass(time.Until(runEnds.Add(-30 * time.Second)))
+	}
+
+	length := scenarioTTL + time.Duration(s.random.IntN(300))*time.Second
+	s.note("outage of %v", length)
+	for _, n := range s.live {
+		n.Break(errBroken)
+	}
+	s.pass(length)
+	for _, n := range s.live {
+		n.Break(nil)
+	}
+	s.pass(5 * time.Second) // A node that stops before it has reached the backend again is taken over.
 }
 
 func (s *tickScenario) setPaused(paused bool) {
