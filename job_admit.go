@@ -12,23 +12,12 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/client/due"
 	"github.com/pawl-lock/pawl/internal/client/history"
+	"github.com/pawl-lock/pawl/internal/client/jobname"
 	"github.com/pawl-lock/pawl/internal/client/plan"
 )
 
 // This file has admit, through which every run begins. It acquires the run's locks, the tick and the job's mutex.
-//
-// A schedule keeps these entries in the backend:
-//
-//	NAME                    a Mutex, held during a run
-//	NAME@tick               a Once for each tick. Its result is the plan's next tick, which reveals an edited plan
-//	NAME@rerun-N@tick       a Once for each rerun or retry, which begins with attempt N
-//	NAME@zone               a Once with the nodes' time zone, only if the plan depends on it
-//	@job:NAME               a stored result with the history of runs and the counts of attempts
-//	@job-pause:NAME         a stored result with the pause
-//	@job-rerun:NAME         a stored result with the latest request for a rerun
-//	@job-request:NAME@tick  a stored result with the latest request for that tick
-//
-// On a backend without Once a tick is a Mutex that stays held after its release.
+// Package internal/client/jobname lists what a job keeps in the backend.
 
 const (
 	maxPauseAge         = time.Second // how long a node may queue for the job's mutex before it reads the pause again
@@ -144,21 +133,12 @@ func (s *Schedule) jobMutex() *target {
 	return t
 }
 
-// entry returns the Once with the given suffix. MaxHold bounds the run and not the hold on its tick: a run that takes
-// too long would take too long on another node as well.
-func (s *Schedule) entry(suffix string) *target {
+// once returns a Once of the job. MaxHold bounds the run and not the hold on its tick: a run that takes too long would
+// take too long on another node as well.
+func (s *Schedule) once(name string) *target {
 	c := *s.client
 	c.opts.MaxHold, c.opts.MinHold, c.opts.Linger = 0, 0, 0
-	return &target{client: &c, kind: driver.Once, name: s.name + "@" + suffix, permits: 1}
-}
-
-// rerunEntry returns the Once of the rerun that begins with the given attempt.
-func (s *Schedule) rerunEntry(tick time.Time, attempt int) *target {
-	return s.entry(rerunSuffix(tick, attempt))
-}
-
-func rerunSuffix(tick time.Time, attempt int) string {
-	return fmt.Sprintf("rerun-%d@%s", attempt, plan.Format(tick))
+	return &target{client: &c, kind: driver.Once, name: name, permits: 1}
 }
 
 // tickResult is the result that is recorded for a tick, given the next one.
@@ -186,7 +166,7 @@ func (s *Schedule) claim(ctx context.Context, c *due.Claim) (*Turn, error) {
 	keep := ceilMillis(min(s.rules.Keep(c.Tick), forever) + early)
 	record := &storedResult{keep: keep, value: tickResult(s.plan.Next(c.Tick))}
 
-	t := s.entry(plan.Format(c.Tick))
+	t := s.once(jobname.OfClaim(s.name, c.Tick, 0))
 	tick, err := t.withEvents(ctx, func(ctx context.Context) (*Lease, error) {
 		l, waited, err := s.obtain(ctx, t, *c, func() due.Decision { return due.Decision{Action: due.Wait} })
 		c.Inherited = c.Inherited || waited
@@ -205,7 +185,7 @@ func (s *Schedule) claim(ctx context.Context, c *due.Claim) (*Turn, error) {
 			err = tick.end(byAbort, asSkipped(record))
 		}
 		if err == nil || errors.Is(err, driver.ErrDone) {
-			tick, err = s.rerunEntry(c.Tick, c.Rerun).acquire(ctx, modeTry)
+			tick, err = s.once(jobname.OfClaim(s.name, c.Tick, c.Rerun)).acquire(ctx, modeTry)
 		}
 	}
 	if err != nil {
@@ -273,7 +253,7 @@ func (t *Turn) readPause(ctx context.Context) (history.Pause, error) {
 	store := t.schedule.store()
 	var value []byte
 	err := retryBriefly(read, func() (err error) {
-		value, err = store.read(read, plan.PausePrefix)
+		value, err = store.read(read, jobname.Pause.Of(store.name))
 		return err
 	})
 	if err == nil || errors.Is(err, errors.ErrUnsupported) {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/internal/client/history"
+	"github.com/pawl-lock/pawl/internal/client/jobname"
 	"github.com/pawl-lock/pawl/internal/client/plan"
 	"github.com/pawl-lock/pawl/internal/drivers/forwrite"
 )
@@ -68,10 +69,10 @@ func (c *Client) RerunJob(ctx context.Context, name string, tick time.Time, atte
 	}
 
 	// The nodes poll the second entry, and read the first when that has changed.
-	if err := store.ofTick(tick).putRequest(ctx, plan.TickRequestPrefix, request, retentionOf(h)); err != nil {
+	if err := store.putRequest(ctx, store.requestName(tick), request, retentionOf(h)); err != nil {
 		return o.wrap(err)
 	}
-	return o.wrap(store.putRequest(ctx, plan.RequestPrefix, request, retentionOf(h)))
+	return o.wrap(store.putRequest(ctx, jobname.LastRequest.Of(name), request, retentionOf(h)))
 }
 
 const deleteFirst = "To run it again, first delete its record with 'pawl delete-result --tick' or DeleteResult"
@@ -86,7 +87,7 @@ func (s jobStore) checkRecord(ctx context.Context, h *history.History, tick time
 		return false, false, nil
 	}
 
-	record, err := s.result(ctx, s.ofTick(tick).name)
+	record, err := s.result(ctx, jobname.OfClaim(s.name, tick, 0))
 	if errors.Is(err, ErrNotHeld) {
 		return !presumedSkipped, false, nil
 	}
@@ -137,12 +138,12 @@ func refuseRerun(e *history.Entries, request history.Request, now time.Time) str
 		deleteFirst)
 }
 
-func (s jobStore) putRequest(ctx context.Context, prefix string, request history.Request, keep time.Duration) error {
-	value, err := s.read(ctx, prefix)
+func (s jobStore) putRequest(ctx context.Context, name string, request history.Request, keep time.Duration) error {
+	value, err := s.read(ctx, name)
 	if err != nil {
 		return err
 	}
-	return s.replace(ctx, prefix, value, history.DecodeRequest(value).Version, request, keep)
+	return s.replace(ctx, name, value, history.DecodeRequest(value).Version, request, keep)
 }
 
 // reopen notes in the history that tick has no record, so that the nodes expect a request for it. The write loses to
@@ -165,7 +166,7 @@ func (s jobStore) reopen(ctx context.Context, tick time.Time) error {
 		if err != nil || !h.Reopen(tick, attempts) {
 			return err
 		}
-		if err := s.write(ctx, plan.HistoryPrefix, h.Version+otherStep, &h, retentionOf(&h)); err != nil {
+		if err := s.write(ctx, jobname.History.Of(s.name), h.Version+otherStep, &h, retentionOf(&h)); err != nil {
 			return err
 		}
 	}
@@ -177,7 +178,7 @@ func (s jobStore) reopen(ctx context.Context, tick time.Time) error {
 func (s jobStore) recordedAttempts(ctx context.Context, tick time.Time) (int, error) {
 	const searched = 10
 	for attempt := searched; attempt > 1; attempt-- {
-		_, err := s.result(ctx, s.name+"@"+rerunSuffix(tick, attempt))
+		_, err := s.result(ctx, jobname.OfClaim(s.name, tick, attempt))
 		if !errors.Is(err, ErrNotHeld) {
 			return attempt, err
 		}

@@ -12,7 +12,7 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/client/due"
 	"github.com/pawl-lock/pawl/internal/client/history"
-	"github.com/pawl-lock/pawl/internal/client/plan"
+	"github.com/pawl-lock/pawl/internal/client/jobname"
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 )
 
@@ -20,8 +20,8 @@ import (
 
 var errNoHistory = fmt.Errorf("this backend keeps no history of jobs: %w", errors.ErrUnsupported)
 
-// jobStore has the entries of one job, which its methods identify by prefix. On a backend without a history they all
-// return errors.ErrUnsupported.
+// jobStore has the entries of one job. Its methods take their full names. On a backend without a history they
+// all return errors.ErrUnsupported.
 type jobStore struct {
 	driver driver.Driver
 	name   string
@@ -31,19 +31,19 @@ func (c *Client) jobStore(name string) jobStore { return jobStore{c.driver, name
 
 // openJob is jobStore for a name that has not been checked.
 func (c *Client) openJob(name string) (jobStore, error) {
-	const limit = driver.MaxName - len(plan.PausePrefix)
+	const limit = driver.MaxName - len(jobname.Pause)
 	if name == "" || len(name) > limit {
 		return jobStore{}, invalid("a job name of %d bytes: 1 to %d", len(name), limit)
 	}
 	return c.jobStore(name), nil
 }
 
-// ofTick returns the store for the entries of one tick.
-func (s jobStore) ofTick(tick time.Time) jobStore {
-	return jobStore{s.driver, s.name + "@" + plan.Format(tick)}
+// requestName returns the name of the request for one tick.
+func (s jobStore) requestName(tick time.Time) string {
+	return jobname.Name{Kind: jobname.Request, Job: s.name, Tick: tick}.String()
 }
 
-// result returns the stored result with the given full name, or ErrNotHeld.
+// result returns the stored result with the given name, or ErrNotHeld.
 func (s jobStore) result(ctx context.Context, name string) (driver.Result, error) {
 	results, ok := s.driver.(driver.ResultStore)
 	if !ok {
@@ -53,8 +53,8 @@ func (s jobStore) result(ctx context.Context, name string) (driver.Result, error
 }
 
 // read returns the value of an entry, or nil if there is none.
-func (s jobStore) read(ctx context.Context, prefix string) ([]byte, error) {
-	r, err := s.result(ctx, prefix+s.name)
+func (s jobStore) read(ctx context.Context, name string) ([]byte, error) {
+	r, err := s.result(ctx, name)
 	if errors.Is(err, ErrNotHeld) {
 		return nil, nil
 	}
@@ -62,7 +62,7 @@ func (s jobStore) read(ctx context.Context, prefix string) ([]byte, error) {
 }
 
 // write stores an entry for keep, unless the backend has a higher version.
-func (s jobStore) write(ctx context.Context, prefix string, version int64, entry any, keep time.Duration) error {
+func (s jobStore) write(ctx context.Context, name string, version int64, entry any, keep time.Duration) error {
 	results, ok := s.driver.(driver.ResultStore)
 	if !ok {
 		return errNoHistory
@@ -71,10 +71,10 @@ func (s jobStore) write(ctx context.Context, prefix string, version int64, entry
 	if err != nil {
 		return err
 	}
-	return afterWrite(results.PutResult(withoutCause(ctx), prefix+s.name, value, ceilMillis(keep)))
+	return afterWrite(results.PutResult(withoutCause(ctx), name, value, ceilMillis(keep)))
 }
 
-// remove deletes the entry with the given full name. It returns ErrNotHeld if there was none, and ErrHeld if it was
+// remove deletes an entry. It returns ErrNotHeld if there was none, and ErrHeld if it was
 // written again meanwhile.
 func (s jobStore) remove(ctx context.Context, name string) error {
 	r, err := s.result(ctx, name)
@@ -97,7 +97,7 @@ func (s jobStore) remove(ctx context.Context, name string) error {
 
 // history returns the history as it is stored. It is empty if the backend has none.
 func (s jobStore) history(ctx context.Context) (history.History, error) {
-	value, err := s.read(ctx, plan.HistoryPrefix)
+	value, err := s.read(ctx, jobname.History.Of(s.name))
 	if err != nil {
 		return history.History{}, err
 	}
@@ -149,7 +149,7 @@ func (s jobStore) entries(ctx context.Context, ticks ...time.Time) (*history.Ent
 		return nil, err
 	}
 	e := &history.Entries{History: h}
-	e.Request, err = s.request(ctx, plan.RequestPrefix)
+	e.Request, err = s.request(ctx, jobname.LastRequest.Of(s.name))
 	if err != nil {
 		return nil, err
 	}
@@ -162,12 +162,12 @@ func (s jobStore) entries(ctx context.Context, ticks ...time.Time) (*history.Ent
 }
 
 func (s jobStore) pause(ctx context.Context) (history.Pause, error) {
-	value, err := s.read(ctx, plan.PausePrefix)
+	value, err := s.read(ctx, jobname.Pause.Of(s.name))
 	return history.DecodePause(value), err
 }
 
-func (s jobStore) request(ctx context.Context, prefix string) (history.Request, error) {
-	value, err := s.read(ctx, prefix)
+func (s jobStore) request(ctx context.Context, name string) (history.Request, error) {
+	value, err := s.read(ctx, name)
 	return history.DecodeRequest(value), err
 }
 
@@ -185,7 +185,7 @@ func (s jobStore) requests(ctx context.Context, e *history.Entries, ticks ...tim
 	var reading sync.WaitGroup
 	for i, last := range open {
 		if len(ticks) == 0 || slices.ContainsFunc(ticks, last.Tick.Equal) {
-			reading.Go(func() { requests[i], errs[i] = s.ofTick(last.Tick).request(ctx, plan.TickRequestPrefix) })
+			reading.Go(func() { requests[i], errs[i] = s.request(ctx, s.requestName(last.Tick)) })
 		}
 	}
 	reading.Wait()
@@ -194,13 +194,13 @@ func (s jobStore) requests(ctx context.Context, e *history.Entries, ticks ...tim
 
 // listedJob has the stored values of one job's entries.
 type listedJob struct {
-	values   map[string][]byte // by prefix
+	values   map[jobname.Kind][]byte
 	requests []history.Request
 }
 
 // decode is entries for a job that a listing has returned.
 func (s jobStore) decode(ctx context.Context, job *listedJob) (*history.Entries, error) {
-	h, err := history.Decode(job.values[plan.HistoryPrefix])
+	h, err := history.Decode(job.values[jobname.History])
 	if err != nil {
 		return nil, err
 	}
@@ -208,8 +208,8 @@ func (s jobStore) decode(ctx context.Context, job *listedJob) (*history.Entries,
 	if err != nil {
 		return nil, err
 	}
-	e := &history.Entries{History: h, Pause: history.DecodePause(job.values[plan.PausePrefix]),
-		Request: history.DecodeRequest(job.values[plan.RequestPrefix])}
+	e := &history.Entries{History: h, Pause: history.DecodePause(job.values[jobname.Pause]),
+		Request: history.DecodeRequest(job.values[jobname.LastRequest])}
 	if e.Request.Version > 0 {
 		e.Requests = job.requests
 	}
@@ -269,5 +269,5 @@ func (s jobStore) readError(ctx context.Context, err error) error {
 
 // pauseError is readError for the pause. It names the entry, since privileges may have to be extended to it.
 func (s jobStore) pauseError(ctx context.Context, err error) error {
-	return s.readError(ctx, fmt.Errorf("it must read %q to know whether it is paused: %w", plan.PausePrefix+s.name, err))
+	return s.readError(ctx, fmt.Errorf("it must read %q to know whether it is paused: %w", jobname.Pause.Of(s.name), err))
 }

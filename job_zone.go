@@ -7,6 +7,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/client/history"
+	"github.com/pawl-lock/pawl/internal/client/jobname"
 	"github.com/pawl-lock/pawl/internal/client/plan"
 )
 
@@ -30,7 +31,7 @@ func (s *Schedule) checkZone(ctx context.Context, tick time.Time) error {
 	next := s.plan.Next(notBefore(tick).In(tick.Location()))
 	keep := history.Retention(time.Now(), next, s.opts.Jitter).Truncate(time.Second)
 
-	t := s.entry("zone")
+	t := s.once(jobname.Zone.Of(s.name))
 	l, err := t.obtain(ctx, modeTry)
 	if recorded, ok := errors.AsType[*driver.DoneError](err); ok {
 		err := s.compareZone(tick, recorded.Value)
@@ -74,5 +75,5 @@ func (s *Schedule) renewZone(ctx context.Context, record []byte, keep time.Durat
 	}
 	ctx, cancel := context.WithTimeout(ctx, historyTimeout)
 	defer cancel()
-	results.PutResult(withoutCause(ctx), s.name+plan.ZoneSuffix, record, keep)
+	results.PutResult(withoutCause(ctx), jobname.Zone.Of(s.name), record, keep)
 }

@@ -109,7 +109,7 @@ func (s *pageData) queue() g.Node {
 // oneOfSeveral describes a holder of a semaphore or a read lock, and offers to force-release it alone.
 func (s *pageData) oneOfSeveral(h *watch.Hold) g.Node {
 	about := nodes{who(h.Holder), note(h.Holder), el("br"), text(h.IdentifierName() + " "), code(h.Identifier())}
-	if h.Liveness(s.At) == watch.Overdue {
+	if h.Liveness() == watch.Overdue {
 		about = append(about, text(", "), bold("not renewed"))
 	}
 	return el("div", el("p", about), el("p", class("actions"), s.forceReleaseButton(s.Row.Lock, h)))

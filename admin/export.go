@@ -149,7 +149,7 @@ func (p *Page) metrics(w http.ResponseWriter) {
 		if r.Severity == watch.Stuck {
 			sum.stuck++
 		}
-		if slices.ContainsFunc(r.Holds, func(h watch.Hold) bool { return h.Liveness(v.At) == watch.Overdue }) {
+		if slices.ContainsFunc(r.Holds, func(h watch.Hold) bool { return h.Liveness() == watch.Overdue }) {
 			sum.late++
 		}
 	}

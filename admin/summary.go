@@ -252,7 +252,7 @@ func (s *pageData) advice(r *watch.Row, h *watch.Hold) nodes {
 		return nodes{bold("Not possible."), text(" " + h.Refusal.Error())}
 	}
 	var out nodes
-	switch h.Liveness(s.At) {
+	switch h.Liveness() {
 	case watch.Minimum:
 		out = nodes{bold("No need."),
 			text(" Its holder has finished. The minimum hold keeps others from starting too soon")}

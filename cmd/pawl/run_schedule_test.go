@@ -14,7 +14,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/filelock"
-	"github.com/pawl-lock/pawl/internal/client/plan"
+	"github.com/pawl-lock/pawl/internal/client/jobname"
 	"github.com/pawl-lock/pawl/internal/command/watch"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/redislock/redistest"
@@ -312,7 +312,7 @@ func TestTimerWithARandomDelayIsOverdueOnlyAfterIt(t *testing.T) {
 			if watch.JudgeJob(job, alert).Overdue == "" {
 				t.Error("a job that has stopped is not overdue")
 			}
-			stored, err := d.Result(t.Context(), plan.HistoryPrefix+"job")
+			stored, err := d.Result(t.Context(), jobname.History.Of("job"))
 			if err != nil || stored.Remaining < time.Until(alert)+6*day {
 				t.Errorf("the history lasts for %v, and the alert begins in %v: %v", stored.Remaining, time.Until(alert), err)
 			}

@@ -222,7 +222,7 @@ func (r *Row) Advice(h *Hold, now time.Time) string {
 		return "Not possible: " + h.Refusal.Error()
 	}
 	alive := "it is alive, renewed " + Short(now.Sub(h.Renewed)) + " ago"
-	switch h.Liveness(now) {
+	switch h.Liveness() {
 	case Minimum:
 		return "No need: its holder has finished, and the minimum hold ends by itself"
 	case Overdue:

@@ -221,7 +221,7 @@ func (s *Backend) recordEnded(old *Lock, now []pawl.Holder, at time.Time) {
 			delete(s.forced, h.ID)
 		} else if !h.Until.IsZero() && !at.Before(h.Until) {
 			p.End, p.released = "ended", false // it may have been renewed and released since the last read
-			if h.Liveness(at) == Overdue || at.Sub(old.Seen) <= 3*pollInterval {
+			if h.Liveness() == Overdue || at.Sub(old.Seen) <= 3*pollInterval {
 				p.End = "expired"
 			}
 		}

@@ -8,7 +8,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/internal/client/history"
-	"github.com/pawl-lock/pawl/internal/client/plan"
+	"github.com/pawl-lock/pawl/internal/client/jobname"
 	"github.com/pawl-lock/pawl/internal/drivers/forwrite"
 )
 
@@ -56,10 +56,9 @@ func tickOfRun(ctx context.Context, locks *pawl.Client, name string, h pawl.Hold
 		return "", pawl.Holder{}, err
 	}
 
-	tick := plan.Format(job.Running.Tick)
-	claims := []string{name + "@" + tick}
+	claims := []string{jobname.OfClaim(name, job.Running.Tick, 0)}
 	for attempt := job.Running.Attempt; attempt > 0; attempt-- { // A rerun is named after its first attempt.
-		claims = append(claims, fmt.Sprintf("%s@rerun-%d@%s", name, attempt, tick))
+		claims = append(claims, jobname.OfClaim(name, job.Running.Tick, attempt))
 	}
 	for _, claim := range claims {
 		info, err := locks.Inspect(ctx, claim)

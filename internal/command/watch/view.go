@@ -2,12 +2,11 @@ package watch
 
 import (
 	"cmp"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 
-	"github.com/pawl-lock/pawl/internal/client/plan"
+	"github.com/pawl-lock/pawl/internal/client/jobname"
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 )
 
@@ -182,14 +181,9 @@ func (s *Backend) isUnwatchedLongRun(job string, now time.Time) bool {
 
 // JobOfTick returns NAME if name is that of a schedule's tick, NAME@tick, or of a rerun, NAME@rerun-N@tick.
 func JobOfTick(name string) (job string, ok bool) {
-	before, _, ok := plan.CutTick(name)
-	if !ok {
-		return "", false
-	}
-	return rerunSuffix.ReplaceAllString(before, ""), true
+	claim := jobname.Parse(name)
+	return claim.Job, claim.Kind == jobname.Claim
 }
-
-var rerunSuffix = regexp.MustCompile(`@rerun-\d+$`)
 
 // A lock with waiters is stuck when no hold has begun or ended for this many times the usual hold, and this long.
 const (
@@ -246,7 +240,7 @@ func (v *View) judge(l *Lock) Row {
 	full := l.Limit > 0 && l.Used() >= l.Limit
 	var never, fading, minimum *Hold
 	for i := range l.Holds {
-		switch h := &l.Holds[i]; h.Liveness(now) {
+		switch h := &l.Holds[i]; h.Liveness() {
 		case Never:
 			never = h
 		case Overdue: // not renewed in time: it will expire
@@ -313,7 +307,7 @@ const (
 )
 
 // Liveness assesses a hold as of its last read, which may be long ago.
-func (h *Hold) Liveness(time.Time) Liveness {
+func (h *Hold) Liveness() Liveness {
 	left := h.Remaining
 	if left%time.Second == 0 && h.maxRemaining%time.Second == 0 { // the backend may round down to seconds
 		left += time.Second

@@ -13,6 +13,7 @@ import (
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/client/history"
+	"github.com/pawl-lock/pawl/internal/client/jobname"
 	"github.com/pawl-lock/pawl/internal/client/plan"
 )
 
@@ -520,7 +521,7 @@ func TestDeletedJobLeavesNoRequest(t *testing.T) {
 		f.startOn(nil, failJob).shutDown()
 		wantIs(t, f.rerun(0, 1), nil)
 		wantIs(t, f.observer.DeleteJob(t.Context(), "job"), nil)
-		for r, err := range f.backend.ListResults(t.Context(), plan.EntryPrefix) {
+		for r, err := range f.backend.ListResults(t.Context(), jobname.EntryPrefix) {
 			t.Errorf("%q is left: %v", r.Name, err)
 		}
 	})

@@ -4,13 +4,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/pawl-lock/pawl"
-	"github.com/pawl-lock/pawl/internal/client/plan"
+	"github.com/pawl-lock/pawl/internal/client/jobname"
 )
 
 func generateOnce(g *generator, s *Step) {
@@ -246,11 +245,10 @@ func (c *caller) runTick(ctx context.Context) error {
 	job := c.grantedIn(ctx, []Lock{jobMutex})[0]
 	err := c.work(ctx, job)
 
-	claim := pawl.FromContext(ctx, plan.ClaimOf(ctx))
+	claim, rerun := claimOf(ctx)
 	claimed := claim.Err() == nil || errors.Is(claim.Err(), pawl.ErrClosed)
 	left := time.Until(claim.Deadline())
-	run := &Run{Due: due.Sub(c.runner.history.Start), Job: job}
-	fmt.Sscanf(claim.Name(), scheduleName+"@rerun-%d@", &run.Rerun) // it stays 0 for the Once of a tick
+	run := &Run{Due: due.Sub(c.runner.history.Start), Job: job, Rerun: rerun}
 	run.Panicked = c.Step.Panics && (c.Step.Do == "schedule" || c.Step.Callback)
 	run.Succeeded = err == nil && !run.Panicked
 	run.Counts = err == nil || run.Panicked || err == errWork && ctx.Err() == nil
@@ -263,4 +261,15 @@ func (c *caller) runTick(ctx context.Context) error {
 		panic(jobPanic)
 	}
 	return err
+}
+
+// claimOf returns the lease of the Once that the run with ctx holds, and the first attempt of its rerun, or 0.
+func claimOf(ctx context.Context) (*pawl.Lease, int) {
+	const maxAttempt = 10_000
+	for rerun := range maxAttempt {
+		if l := pawl.FromContext(ctx, jobname.OfClaim(scheduleName, pawl.Tick(ctx), rerun)); l != nil {
+			return l, rerun
+		}
+	}
+	panic("the context of a run has no lease of its tick")
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/internal/client/jobname"
 	"github.com/pawl-lock/pawl/internal/client/plan"
 	"github.com/pawl-lock/pawl/internal/command/watch"
 	"github.com/pawl-lock/pawl/internal/drivers/forwrite"
@@ -81,10 +82,9 @@ Exit code 0: deleted; 1: NAME has no result or another one, or you said no.`,
 				return r.target.failure(err)
 			}
 			g.log.detail("%q: result deleted", name)
-			if job, isTick := watch.JobOfTick(name); isTick {
-				_, tick, _ := plan.CutTick(name)
+			if claim := jobname.Parse(name); claim.Kind == jobname.Claim {
 				g.log.note("%q: the record is deleted, but that starts no run. To repeat the tick: "+
-					"pawl job %s --rerun --tick %s %s", name, r.target.flags(), plan.Format(tick), nameOperand(job))
+					"pawl job %s --rerun --tick %s %s", name, r.target.flags(), plan.Format(claim.Tick), nameOperand(claim.Job))
 			}
 			return nil
 		},
@@ -97,19 +97,23 @@ Exit code 0: deleted; 1: NAME has no result or another one, or you said no.`,
 
 // checkDeletable refuses what pawl.Client.DeleteResult would refuse, before anybody is asked.
 func checkDeletable(name string, opts pawl.DeleteOptions) error {
-	record := plan.RecordOf(name)
-	if record == plan.NoRecord || record == plan.TickRecord && opts.Tick {
+	kind := jobname.Parse(name).Kind
+	if kind == "" || kind == jobname.Claim && opts.Tick {
 		return nil
 	}
-	return usage("%q is %s", name, scheduleRecords[record])
+	return usage("%q is %s", name, describeJobResult(kind))
 }
 
-// scheduleRecords says what each record of a schedule is, and how to delete it.
-var scheduleRecords = map[plan.Record]string{
-	plan.TickRecord: "the record of a schedule's tick, which may run again without it: pass --tick to delete it",
-	plan.ZoneRecord: "the time zone of a schedule, which keeps its nodes from running it twice: " +
-		"'pawl job --delete' resets it, but also deletes the job's history and any pause",
-	plan.HistoryRecord: "the history of a job: delete it with 'pawl job --delete'",
+// describeJobResult says what a result of a schedule is, and how to delete it.
+func describeJobResult(kind jobname.Kind) string {
+	switch kind {
+	case jobname.Claim:
+		return "the record of a schedule's tick, which may run again without it: pass --tick to delete it"
+	case jobname.Zone:
+		return "the time zone of a schedule, which keeps its nodes from running it twice: " +
+			"'pawl job --delete' resets it, but also deletes the job's history and any pause"
+	}
+	return "the history of a job: delete it with 'pawl job --delete'"
 }
 
 // confirmDeletion shows the result of i and asks the user. Without a terminal it proposes a command that does not ask.
@@ -129,10 +133,10 @@ func confirmDeletion(t target, i pawl.Info, in io.Reader, out io.Writer) error {
 func proposeDeletion(t target, i pawl.Info, code int) *failure {
 	what, flags := "the stored result of a Once", "--id "+watch.Quote(i.Result.ID)
 	purpose := "To delete it, so that it can run again"
-	switch record := plan.RecordOf(i.Name); record {
-	case plan.ZoneRecord, plan.HistoryRecord:
-		return &failure{code: code, text: fmt.Sprintf("%q is %s", i.Name, scheduleRecords[record])}
-	case plan.TickRecord:
+	switch kind := jobname.Parse(i.Name).Kind; {
+	case kind == jobname.Zone, kind.IsEntry():
+		return &failure{code: code, text: fmt.Sprintf("%q is %s", i.Name, describeJobResult(kind))}
+	case kind == jobname.Claim:
 		what = "the record of a schedule's tick"
 		purpose = "'pawl job --rerun' repeats a tick. To delete only the record"
 		flags += " --tick"

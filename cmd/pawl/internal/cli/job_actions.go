@@ -15,6 +15,7 @@ import (
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
 	"github.com/pawl-lock/pawl/internal/client/history"
+	"github.com/pawl-lock/pawl/internal/client/jobname"
 	"github.com/pawl-lock/pawl/internal/client/plan"
 	"github.com/pawl-lock/pawl/internal/command/watch"
 )
@@ -183,7 +184,7 @@ func (a jobAction) latestNotRerunnable() error {
 	case j.Latest != nil && j.Latest.Outcome == "succeeded":
 		why = fmt.Sprintf("its latest tick, %s, has succeeded. To run it again, first delete its record: "+
 			"pawl delete-result %s --tick %s", localTick(j.Latest.Tick), a.r.target.flags(),
-			nameOperand(j.Name+"@"+plan.Format(j.Latest.Tick)))
+			nameOperand(jobname.OfClaim(j.Name, j.Latest.Tick, 0)))
 	}
 
 	f := &failure{code: exitConflict, text: fmt.Sprintf("job %q cannot be rerun: %s", j.Name, why)}

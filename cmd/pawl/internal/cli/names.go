@@ -15,7 +15,7 @@ import (
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/kubeconfig"
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/client/plan"
+	"github.com/pawl-lock/pawl/internal/client/jobname"
 )
 
 // checkName checks the name of a lock. It never alters it, since that would select another lock.
@@ -58,8 +58,8 @@ func (g *globals) checkKey(what, key string) error {
 
 // allowName lets a name that the backend has, or that of its job, be printed as it is, unless it has a login.
 func (g *globals) allowName(name string) {
-	if _, job, ok := plan.CutEntry(name); ok {
-		name = job
+	if entry := jobname.Parse(name); entry.Kind.IsEntry() {
+		name = entry.Job
 	}
 	if !hasLogin(name) {
 		g.log.w.Redactor.Allow(name)

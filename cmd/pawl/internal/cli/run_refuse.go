@@ -9,6 +9,7 @@ import (
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/backend"
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/client/history"
+	"github.com/pawl-lock/pawl/internal/client/jobname"
 	"github.com/pawl-lock/pawl/internal/client/plan"
 )
 
@@ -47,7 +48,7 @@ func (inv *invocation) announceTick() error {
 		return err
 	}
 
-	name := plan.HistoryPrefix + inv.name
+	name := jobname.History.Of(inv.name)
 	stored, err := results.Result(ctx, name)
 	if err != nil && !errors.Is(err, pawl.ErrNotHeld) {
 		return err
