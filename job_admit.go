@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"time"
 
@@ -13,7 +12,6 @@ import (
 	"github.com/pawl-lock/pawl/internal/client/due"
 	"github.com/pawl-lock/pawl/internal/client/history"
 	"github.com/pawl-lock/pawl/internal/client/jobname"
-	"github.com/pawl-lock/pawl/internal/client/plan"
 )
 
 // This file has admit, through which every run begins. It acquires the run's locks, the tick and the job's mutex.
@@ -29,6 +27,9 @@ const (
 // an error of the backend.
 func (s *Schedule) admit(ctx context.Context, rec *recorder, c due.Claim) (*Turn, error) {
 	t, err := s.claim(ctx, &c)
+	if errors.Is(err, driver.ErrDone) {
+		rec.firstPending = time.Time{} // Another node has accounted for the ticks until now.
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -139,20 +140,6 @@ func (s *Schedule) once(name string) *target {
 	c := *s.client
 	c.opts.MaxHold, c.opts.MinHold, c.opts.Linger = 0, 0, 0
 	return &target{client: &c, kind: driver.Once, name: name, permits: 1}
-}
-
-// tickResult is the result that is recorded for a tick, given the next one.
-func tickResult(next time.Time) []byte { return []byte(`"` + plan.Format(next) + `"`) }
-
-// skipMark ends the record of a tick that was not run. It is white space, so the record is still the JSON of a time.
-const skipMark = ' '
-
-// asSkipped returns the record of a tick with the skipMark.
-func asSkipped(record *storedResult) *storedResult {
-	if record.value == nil { // The tick is a mutex.
-		return record
-	}
-	return &storedResult{keep: record.keep, value: append(slices.Clone(record.value), skipMark)}
 }
 
 // claim acquires the Once of the tick or rerun of c, and sets c.Inherited. It returns a Turn without the job's mutex, or

@@ -13,7 +13,7 @@ import (
 	"github.com/pawl-lock/pawl/internal/drivers/forwrite"
 )
 
-// This file has an operator's request for a rerun. The nodes serve it in job_idle.go, and RunTick in job_call.go.
+// This file has an operator's request for a rerun. The nodes serve it in job_idle.go, and RunTick in job_runtick.go.
 
 // RerunJob requests one more run of a tick in [Job.RerunnableTicks]. tick and attempt are those of that list, so any
 // number of requests for one failure give one run. It does not wait for that run. A tick that has succeeded is refused,
@@ -46,7 +46,7 @@ func (c *Client) RerunJob(ctx context.Context, name string, tick time.Time, atte
 		return errNoJob(name)
 	}
 
-	reopen, unreported, err := store.checkRecord(ctx, h, tick)
+	unrecorded, unreported, err := store.checkRecord(ctx, h, tick)
 	if err != nil {
 		return o.wrap(err)
 	}
@@ -54,16 +54,16 @@ func (c *Client) RerunJob(ctx context.Context, name string, tick time.Time, atte
 		return invalid("job %q cannot be rerun: a node has run the tick %s, but could not report that. %s", name,
 			plan.Format(tick), deleteFirst)
 	}
-	if reopen {
-		h.Reopen(tick, 1)
+	if unrecorded {
+		h.AllowRerun(tick, 1)
 	}
 
 	request := history.Request{Tick: tick.UTC(), Attempt: attempt}
 	if refusal := refuseRerun(entries, request, time.Now()); refusal != "" {
 		return invalid("job %q cannot be rerun: %s", name, refusal)
 	}
-	if reopen {
-		if err := store.reopen(ctx, tick); err != nil {
+	if unrecorded {
+		if err := store.allowRerun(ctx, tick); err != nil {
 			return o.wrap(err)
 		}
 	}
@@ -80,10 +80,9 @@ const deleteFirst = "To run it again, first delete its record with 'pawl delete-
 // checkRecord reads the record of tick where h may be wrong about it. missing means that the tick can be rerun although h
 // does not show that, and unreported that it was run although h shows it as skipped.
 func (s jobStore) checkRecord(ctx context.Context, h *history.History, tick time.Time) (missing, unreported bool, err error) {
-	last := h.LastKnown(tick)
-	presumedSkipped := last != nil && last.Outcome == history.Skipped &&
-		(last.Error == history.Missed.String() || last.Error == history.Edited.String())
-	if !presumedSkipped && !mayLackRecord(h, tick) {
+	last := h.Status(tick, time.Now())
+	presumedSkipped := last.Skip == history.Missed || last.Skip == history.Edited
+	if !presumedSkipped && !mayLackRecord(h, last) {
 		return false, false, nil
 	}
 
@@ -94,44 +93,43 @@ func (s jobStore) checkRecord(ctx context.Context, h *history.History, tick time
 	return false, presumedSkipped && !bytes.HasSuffix(record.Value, []byte{skipMark}), err
 }
 
-// mayLackRecord reports whether tick can be rerun if it has no record, although h does not show it as open.
-func mayLackRecord(h *history.History, tick time.Time) bool {
-	last := h.LastKnown(tick)
-	if last == nil {
-		return !tick.IsZero() && tick.Equal(h.Unrun())
+// mayLackRecord reports whether a tick can be rerun if it has no record, although h does not show it as rerunnable.
+func mayLackRecord(h *history.History, last history.Status) bool {
+	if last.Outcome == history.Unknown {
+		return !last.Tick.IsZero() && last.Tick.Equal(h.TickBeforeJob())
 	}
-	neverRecorded := h.Starts(*last) > 0
+	neverRecorded := h.Starts(last.Run) > 0
 	mayHaveExpired := false
 	for _, l := range h.Lifetimes() {
-		mayHaveExpired = mayHaveExpired || l.Has(tick) && time.Since(tick) >= l.Keep
+		mayHaveExpired = mayHaveExpired || l.Has(last.Tick) && time.Since(last.Tick) >= l.Keep
 	}
-	return last.Outcome == history.Succeeded && !h.IsOpen(tick, time.Now()) && !neverRecorded && !mayHaveExpired
+	return last.Outcome == history.Succeeded && !last.Rerunnable && !neverRecorded && !mayHaveExpired
 }
 
 // refuseRerun says why request cannot be served, or returns "".
 func refuseRerun(e *history.Entries, request history.Request, now time.Time) string {
 	h, tick := &e.History, plan.Format(request.Tick)
-	last, open := h.LastKnown(request.Tick), h.IsOpen(request.Tick, now)
+	last := h.Status(request.Tick, now)
 	switch {
 	case e.Pause.Active:
 		return "it is paused, so resume it first"
 	case h.Caller == history.ByTry:
 		return "another scheduler starts it, through a wrapper that cannot repeat a tick"
-	case open && request.Names(last):
+	case last.Rerunnable && request.Attempt == last.Attempt:
 		return ""
-	case open:
+	case last.Rerunnable:
 		return fmt.Sprintf("the request is for attempt %d of the tick %s, but the last one is attempt %d", request.Attempt,
 			tick, last.Attempt)
-	case last != nil && last.Outcome == history.Running:
+	case last.Outcome == history.Running:
 		return fmt.Sprintf("attempt %d of the tick %s is running", last.Attempt, tick)
 	case request.Tick.After(now):
 		return fmt.Sprintf("the tick %s is not due yet", tick)
-	case now.Sub(request.Tick) >= h.Keep(request.Tick), last != nil && last.Attempt > 0 && last.Outcome != history.Succeeded:
+	case now.Sub(request.Tick) >= h.Keep(request.Tick), last.Attempt > 0 && last.Outcome != history.Succeeded:
 		return fmt.Sprintf("the tick %s is too old: a job remembers a tick for %d further ticks and an hour", tick,
 			history.RememberedTicks)
-	case last != nil && last.Outcome == history.Succeeded:
+	case last.Outcome == history.Succeeded:
 		return fmt.Sprintf("the tick %s has succeeded. %s", tick, deleteFirst)
-	case last == nil && h.Awaits(request.Tick):
+	case last.Pending:
 		return fmt.Sprintf("no node has started or skipped a tick since %s, so start one first", plan.Format(h.Pending))
 	}
 	return fmt.Sprintf("it remembers no failed or skipped tick at %s. That is no tick, or one that has succeeded. %s", tick,
@@ -146,9 +144,9 @@ func (s jobStore) putRequest(ctx context.Context, name string, request history.R
 	return s.replace(ctx, name, value, history.DecodeRequest(value).Version, request, keep)
 }
 
-// reopen notes in the history that tick has no record, so that the nodes expect a request for it. The write loses to
+// allowRerun notes in the history that tick has no record, so that the nodes expect a request for it. The write loses to
 // that of a node, so it is repeated until it is read back.
-func (s jobStore) reopen(ctx context.Context, tick time.Time) error {
+func (s jobStore) allowRerun(ctx context.Context, tick time.Time) error {
 	const maxWrites = 10
 	for range maxWrites {
 		h, err := s.history(ctx)
@@ -160,10 +158,10 @@ func (s jobStore) reopen(ctx context.Context, tick time.Time) error {
 			return nil
 		}
 		attempts := 1
-		if h.LastKnown(tick) == nil && !tick.Equal(h.Unrun()) {
+		if h.Status(tick, time.Now()).Outcome == history.Unknown && !tick.Equal(h.TickBeforeJob()) {
 			attempts, err = s.recordedAttempts(ctx, tick)
 		}
-		if err != nil || !h.Reopen(tick, attempts) {
+		if err != nil || !h.AllowRerun(tick, attempts) {
 			return err
 		}
 		if err := s.write(ctx, jobname.History.Of(s.name), h.Version+otherStep, &h, retentionOf(&h)); err != nil {

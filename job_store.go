@@ -171,22 +171,24 @@ func (s jobStore) request(ctx context.Context, name string) (history.Request, er
 	return history.DecodeRequest(value), err
 }
 
-// requests reads the Requests of e for the given ticks, or else for all that are open. Each tick has an entry of its own,
-// so that two operators cannot overwrite each other's requests.
+// requests reads the Requests of e for the given ticks, or else for all that can be rerun. Each tick has an entry of its
+// own, so that two operators cannot overwrite each other's requests.
 func (s jobStore) requests(ctx context.Context, e *history.Entries, ticks ...time.Time) ([]history.Request, error) {
 	if e.Request.Version == 0 { // None was made.
 		return nil, nil
 	}
-	open := e.History.Open(time.Now())
-	if run := e.History.Running; run != nil { // A takeover may end with the attempt that a request names.
-		open = append(open, *run)
-	}
-	requests, errs := make([]history.Request, len(open)), make([]error, len(open))
-	var reading sync.WaitGroup
-	for i, last := range open {
-		if len(ticks) == 0 || slices.ContainsFunc(ticks, last.Tick.Equal) {
-			reading.Go(func() { requests[i], errs[i] = s.request(ctx, s.requestName(last.Tick)) })
+	if len(ticks) == 0 {
+		for _, s := range e.History.Rerunnable(time.Now()) {
+			ticks = append(ticks, s.Tick)
 		}
+		if run := e.History.Running; run != nil { // A takeover may end with the attempt that a request names.
+			ticks = append(ticks, run.Tick)
+		}
+	}
+	requests, errs := make([]history.Request, len(ticks)), make([]error, len(ticks))
+	var reading sync.WaitGroup
+	for i, tick := range ticks {
+		reading.Go(func() { requests[i], errs[i] = s.request(ctx, s.requestName(tick)) })
 	}
 	reading.Wait()
 	return requests, cmp.Or(errs...)

@@ -183,8 +183,8 @@ func (s *service) run(tick, started time.Time) {
 	s.history.SetLast(run)
 
 	for back := plan.Last(p, tick.Add(-1)); back.After(s.edited) && tick.Sub(back) < 48*time.Hour; back = plan.Last(p, back.Add(-1)) {
-		shown := s.history.LastAttempt(back)
-		if shown == nil || (shown.Outcome == history.Skipped) == s.recorded[back.Unix()] {
+		shown := s.history.Status(back, s.now)
+		if shown.Outcome == history.Unknown || (shown.Outcome == history.Skipped) == s.recorded[back.Unix()] {
 			s.failf("the history shows the tick %v as %+v", back, shown)
 		}
 	}

@@ -85,10 +85,10 @@ func (c *run) history() {
 		if historyFailed(worker) {
 			return false
 		}
-		if r := during.Running; r == nil || !r.Tick.Equal(second) || during.Last == nil || during.Last.Outcome != "succeeded" {
+		if r := during.Running; r == nil || !r.Tick.Equal(second) || during.Last == nil || during.Last.Outcome != pawl.OutcomeSucceeded {
 			c.failf("during the second run: got the run %+v after %+v", r, during.Last)
 		}
-		if r := after.Last; r == nil || r.Outcome != "failed" || r.Error != "kein Glück" || after.Running != nil {
+		if r := after.Last; r == nil || r.Outcome != pawl.OutcomeFailed || r.Error != "kein Glück" || after.Running != nil {
 			c.failf("after the second run: got the last run %+v, and %+v in progress", r, after.Running)
 		}
 		if r := after.LastSuccess; r == nil || !r.Tick.Equal(first) {
@@ -140,7 +140,7 @@ func (c *run) attempts() bool {
 	c.within(4*c.shortTTL(), "the tick counts as failed", func() bool {
 		c.pause()
 		last := c.job(observer).Last
-		return historyFailed(nodes...) || last != nil && last.Tick.Equal(tick) && last.Outcome == "failed"
+		return historyFailed(nodes...) || last != nil && last.Tick.Equal(tick) && last.Outcome == pawl.OutcomeFailed
 	})
 	if starts.Load() > 2 && !historyFailed(nodes...) {
 		c.failf("VIOLATION: the tick was started %d times, want 2", starts.Load())

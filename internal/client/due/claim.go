@@ -36,7 +36,7 @@ type Claim struct {
 	Entries *history.Entries // instead of those two if the tick IsPast, once the node has the job's mutex
 }
 
-// IsPast reports whether the tick has had its turn, so that the history decides about the run and not the plan.
+// IsPast reports whether the tick was run or skipped before, so that the history decides about the run and not the plan.
 func (c Claim) IsPast() bool { return c.Rerun > 0 || c.Resumed }
 
 // Latency alone must not make nodes skip their ticks, or a job with a very short period would never run.
@@ -120,15 +120,14 @@ func (r Rules) recordMayHaveExpired(now time.Time, c Claim) bool {
 
 // mayBeFinished reports whether h shows a run that has finished tick, or may have lost such a run.
 func mayBeFinished(now time.Time, h *history.History, tick time.Time) bool {
-	last := h.LastAttempt(tick)
-	if last == nil {
+	s := h.Status(tick, now)
+	switch s.Outcome {
+	case history.Unknown:
 		return !h.ListsRunsOf(tick, now)
-	}
-	switch last.Outcome {
 	case history.Succeeded, history.Failed, history.Panicked: // A stored run may lack Final.
 		return true
 	}
-	return last.Final || last.Rerun > 0
+	return s.Final || s.Rerun > 0
 }
 
 // superseded reports whether the next tick has become due while the caller waited.
@@ -159,8 +158,8 @@ func (c Claim) hasBegun() bool {
 	if c.History == nil {
 		return false
 	}
-	last := c.History.LastAttempt(c.Tick)
-	return last != nil && last.Outcome != history.Skipped || c.History.Starts(history.Run{Tick: c.Tick}) > 0
+	s := c.History.Status(c.Tick, c.Tick)
+	return s.HasBegun() || c.History.Starts(history.Run{Tick: c.Tick}) > 0
 }
 
 // Blocked decides whether and how long the caller waits if the job's mutex is held. One that does not queue releases
@@ -186,15 +185,15 @@ func (r Rules) Blocked(c Claim) Decision {
 // bounds the attempts even if h could not be read.
 func (r Rules) Attempt(next history.Run, h *history.History, lost *history.Run) history.Run {
 	starts := h.Starts(next)
-	last := h.LastAttempt(next.Tick)
-	continues := starts > 0 && next.SameClaim(last) && last.Outcome != history.Skipped
+	last := h.Status(next.Tick, next.Started)
+	continues := starts > 0 && last.Listed && next.SameClaim(&last.Run)
 	if continues && (last.Final || last.Outcome == history.Succeeded) { // Only the record is missing.
-		return *last
+		return last.Run
 	}
-	if known := h.LastKnown(next.Tick); known != nil && next.Rerun == 0 {
-		next.After = known.After
-		if starts == 0 && known.Final || known.Rerun > 0 { // An attempt's number names a rerun, so it must not repeat.
-			next.After = known.Attempt
+	if next.Rerun == 0 {
+		next.After = last.After
+		if starts == 0 && last.Final || last.Rerun > 0 { // An attempt's number names a rerun, so it must not repeat.
+			next.After = last.Attempt
 		}
 	}
 	if next.SameClaim(lost) {
@@ -205,7 +204,7 @@ func (r Rules) Attempt(next history.Run, h *history.History, lost *history.Run) 
 		return next
 	}
 	if continues {
-		next = *last
+		next = last.Run
 	}
 	next.Attempt = next.FirstAttempt() + starts - 1
 	next.Outcome = history.Failed

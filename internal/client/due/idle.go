@@ -9,21 +9,21 @@ import (
 // This file decides what a node of Run does between two ticks, and what it reads meanwhile. It goes by the history, so it
 // also covers the ticks of an earlier plan.
 
-// Idle returns a decision for each tick that has a run to come, the oldest tick first. watched is the last tick that the
-// node has seen running, or unfinished during a pause. With SkipMissed it takes over no other.
-func (r Rules) Idle(now time.Time, e *history.Entries, watched time.Time) []Decision {
+// Idle returns a decision for each tick that has a run to come, the oldest tick first. seenRunning is the last tick that
+// the node has seen running, or unfinished during a pause. With SkipMissed it takes over no other.
+func (r Rules) Idle(now time.Time, e *history.Entries, seenRunning time.Time) []Decision {
 	if e.Pause.Active {
 		return nil
 	}
 
 	var decisions []Decision
-	for _, last := range e.History.Open(now) {
+	for _, last := range e.History.Rerunnable(now) {
 		d := r.Again(now, last.Tick, e)
 		switch {
 		case d.Action != Skip:
-		case !e.History.IsUnfinished(&last, now):
+		case !last.AwaitsTakeover:
 			continue
-		case last.Rerun > 0, r.skipsAtStart(now, last.Tick) && !last.Tick.Equal(watched):
+		case last.Rerun > 0, r.skipsAtStart(now, last.Tick) && !last.Tick.Equal(seenRunning):
 			d = Decision{Action: GiveUp, Tick: last.Tick}
 		default:
 			d = run(last.Tick)
@@ -53,9 +53,9 @@ func (r Rules) admitIdle(now time.Time, c Claim) Decision {
 	}
 
 	c.History = &c.Entries.History
-	last := c.History.LastAttempt(c.Tick)
+	last := c.History.Status(c.Tick, now)
 	switch {
-	case last == nil, last.Rerun > 0, !c.History.IsUnfinished(last, now), c.Entries.Pause.Active:
+	case last.Rerun > 0, !last.AwaitsTakeover, c.Entries.Pause.Active:
 		return skip(c.Tick, NotDue)
 	case r.recordMayHaveExpired(now, c):
 		return skip(c.Tick, TooOld)
@@ -78,7 +78,7 @@ func (r Rules) Interest(now time.Time, e history.Entries) Interest {
 	switch {
 	case e.History.Running != nil, len(r.Idle(now, &e, time.Time{})) > 0:
 		return InHistory
-	case e.History.LatestOpen(now) != nil:
+	case !e.History.LatestRerunnable(now).IsZero():
 		return InRequests
 	}
 	return InNothing

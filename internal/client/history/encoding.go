@@ -24,14 +24,15 @@ type Entries struct {
 	Pause   Pause
 	Request Request // the last one that was made
 
-	// Requests has the last request for each open tick, as far as they were read. Unlike Request, they do not lapse at
-	// the next tick.
+	// Requests has the last request for each rerunnable tick, as far as they were read. Unlike Request, they
+	// outlast the next tick.
 	Requests []Request
 }
 
-// Requested reports whether Requests names run.
-func (e *Entries) Requested(run *Run) bool {
-	return slices.ContainsFunc(e.Requests, func(r Request) bool { return r.Names(run) })
+// Requested reports whether a request for the rerun of a tick waits for a node.
+func (e *Entries) Requested(s Status, now time.Time) bool {
+	names := func(r Request) bool { return r.Tick.Equal(s.Tick) && r.Attempt == s.Attempt }
+	return s.Rerunnable && (slices.ContainsFunc(e.Requests, names) || names(e.Request) && s.Tick.Equal(e.History.LatestRerunnable(now)))
 }
 
 // Retention returns how long a history is kept from now: until a week after the run of its next tick must have started.

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"slices"
 	"time"
-
-	"github.com/pawl-lock/pawl/internal/client/plan"
 )
 
 // This file remembers how long the records of ticks last. That depends on the plan under which a tick was started, so
@@ -77,8 +75,6 @@ func (h *History) AddLifetime(tick time.Time, keep time.Duration) {
 func (h *History) ListsRunsOf(tick, now time.Time) bool {
 	runs := h.Ended()
 	complete := len(runs) < maxRecent && !h.Period.IsZero() // A history without a period has only the last run.
-	runs = slices.DeleteFunc(runs[:min(len(runs), maxRecent)], func(r Run) bool {
-		return r.Started.Sub(now) > plan.MaxClockSkew
-	})
+	runs = slices.DeleteFunc(runs[:min(len(runs), maxRecent)], func(r Run) bool { return isFarAhead(r.Started, now) })
 	return complete || len(runs) == 0 || tick.After(runs[len(runs)-1].Started)
 }

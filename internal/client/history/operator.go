@@ -54,8 +54,3 @@ type Request struct {
 	Tick    time.Time `json:"tick"`
 	Attempt int       `json:"attempt"` // the one that has failed; 0 if the tick was skipped
 }
-
-// Names reports whether the request is for run, which may be nil.
-func (r *Request) Names(run *Run) bool {
-	return run != nil && r.Tick.Equal(run.Tick) && r.Attempt == run.Attempt
-}

@@ -1,15 +1,13 @@
 package history
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
 	"github.com/pawl-lock/pawl/internal/client/plan"
 )
 
-// This file remembers how ticks have ended, for longer than the list of runs does. It says which ticks an operator can
-// rerun, and which runs wait for a takeover.
+// This file remembers how ticks have ended, for longer than the list of runs does.
 
 // RememberedTicks is for how many further ticks, and plan.MaxClockSkew, a job remembers a tick.
 const RememberedTicks = 30
@@ -36,7 +34,7 @@ func (s State) compare(tick time.Time) int { return s.Tick.Compare(tick) }
 // run returns what s knows about the last attempt.
 func (s State) run() Run {
 	if s.Attempt == 0 {
-		return Run{Tick: s.Tick, Outcome: Skipped, Error: SkipReason(s.Outcome).String()}
+		return Run{Tick: s.Tick, Outcome: Skipped, Skip: SkipReason(s.Outcome)}
 	}
 	return Run{Tick: s.Tick, Attempt: s.Attempt, Outcome: s.Outcome, Final: true}
 }
@@ -85,7 +83,7 @@ func (h *History) Remember(p plan.Plan, now time.Time) {
 		h.States[i].Keep = max(s.Keep, h.Keep(s.Tick))
 	}
 	h.States = slices.DeleteFunc(h.States, func(s State) bool {
-		wrongClock := s.Tick.Sub(now) > plan.MaxClockSkew && s.Outcome != string(Edited)
+		wrongClock := isFarAhead(s.Tick, now) && s.Outcome != string(Edited)
 		return wrongClock || now.Sub(s.Tick) >= s.Keep
 	})
 	h.States = h.States[max(len(h.States)-maxStates, 0):]
@@ -151,80 +149,24 @@ func (h *History) Keep(tick time.Time) time.Duration {
 	return keep
 }
 
-// LastKnown is LastAttempt, but also knows the ticks whose runs are no longer listed.
-func (h *History) LastKnown(tick time.Time) *Run {
-	last, state := h.LastAttempt(tick), h.States.find(tick)
-	if state != nil && (last == nil || last.Outcome == Skipped || last == h.Success && last.Attempt < state.Attempt) {
-		return new(state.run())
-	}
-	return last
-}
-
-// Open returns the last attempts of the ticks that can be rerun, the oldest first. Those ticks have failed, were skipped
-// or interrupted, or have had their record deleted.
-func (h *History) Open(now time.Time) []Run {
-	var open []Run
-	for _, s := range h.States {
-		if h.IsOpen(s.Tick, now) {
-			open = append(open, *h.LastKnown(s.Tick))
-		}
-	}
-	return open
-}
-
-// IsOpen reports whether Open has tick.
-func (h *History) IsOpen(tick, now time.Time) bool {
-	s := h.States.find(tick)
-	switch {
-	case s == nil, now.Sub(tick) >= s.Keep:
-		return false
-	case s.Attempt == 0 && tick.After(now): // An edit has dropped it, but a node with the earlier plan would still run it.
-		return false
-	case h.Running != nil && h.Running.Tick.Equal(tick):
-		return false
-	}
-	return s.Outcome != Succeeded || s.Deleted
-}
-
-// LatestOpen returns the last attempt of the latest tick that has had its turn, if that has not succeeded and is open.
-// It returns nil while the next tick is due.
-func (h *History) LatestOpen(now time.Time) *Run {
-	next := cmp.Or(h.Period.Next, h.Next)
-	if h.Caller == ByTry || !next.IsZero() && !now.Before(next) {
-		return nil
-	}
-	for _, s := range slices.Backward(h.States) {
-		hadTurn := s.Outcome != string(Edited) && s.Tick.Sub(now) <= plan.MaxClockSkew
-		if !hadTurn {
-			continue
-		}
-		if s.Outcome == Succeeded || !h.IsOpen(s.Tick, now) || h.IsSuperseded(s.Tick, now) {
-			return nil
-		}
-		return h.LastKnown(s.Tick)
-	}
-	return nil
-}
-
-// Unrun returns the latest tick of a job that is too new to have run or skipped any, or the zero time.
-func (h *History) Unrun() time.Time {
-	if h.Running != nil || h.Last != nil || len(h.Skips) > 0 || h.Awaits(h.Period.Tick) || h.States.find(h.Period.Tick) != nil {
+// TickBeforeJob returns the latest tick of a job that is too new to have run or skipped any, or the zero time.
+func (h *History) TickBeforeJob() time.Time {
+	if h.Running != nil || h.Last != nil || len(h.Skips) > 0 || h.awaits(h.Period.Tick) || h.States.find(h.Period.Tick) != nil {
 		return time.Time{}
 	}
 	return h.Period.Tick
 }
 
-// Reopen lets an operator rerun a tick that has no record: the Unrun one, or one that has succeeded. It reports whether
-// that has changed h. attempts counts only if h does not know the tick.
-func (h *History) Reopen(tick time.Time, attempts int) bool {
+// AllowRerun lets an operator rerun a tick that has no record: the TickBeforeJob, or one that has succeeded. It reports
+// whether that has changed h. attempts counts only if h does not know the tick.
+func (h *History) AllowRerun(tick time.Time, attempts int) bool {
 	state := State{Tick: tick.UTC(), Keep: h.Keep(tick), Attempt: attempts, Outcome: Succeeded, Deleted: true}
-	switch last := h.LastKnown(tick); {
-	case tick.Equal(h.Unrun()):
-		state = State{Tick: state.Tick, Keep: state.Keep, Outcome: string(Undeployed)}
-	case last == nil:
+	switch last, _ := h.lastAttempt(tick); {
+	case tick.Equal(h.TickBeforeJob()):
+		state = State{Tick: state.Tick, Keep: state.Keep, Outcome: string(BeforeJob)}
 	case last.Outcome == Succeeded:
 		state.Attempt = last.Attempt
-	default:
+	case last.Outcome != Unknown:
 		return false
 	}
 	known := h.States.find(tick)
@@ -233,26 +175,9 @@ func (h *History) Reopen(tick time.Time, attempts int) bool {
 	return changed
 }
 
-// IsUnfinished reports whether run, the last attempt of its tick, waits for a takeover. That ends when a later tick has
-// had its turn, except for a rerun that an operator has requested.
-func (h *History) IsUnfinished(run *Run, now time.Time) bool {
-	stopped := run.Outcome == Interrupted || run.Outcome == Died || run.Outcome == Lost
-	state := h.States.find(run.Tick)
-	return stopped && !run.Final && state != nil && !state.GivenUp && (run.Requested || !h.IsSuperseded(run.Tick, now))
-}
-
-// IsSuperseded reports whether a later tick was started, or skipped for another reason than a pause. It ignores the ticks
-// of a node whose clock was far ahead.
-func (h *History) IsSuperseded(tick, now time.Time) bool {
-	isLater := func(t time.Time) bool { return t.After(tick) && t.Sub(now) <= plan.MaxClockSkew }
-	return h.Running != nil && isLater(h.Running.Tick) ||
-		slices.ContainsFunc(h.Ended(), func(r Run) bool { return isLater(r.Tick) }) ||
-		slices.ContainsFunc(h.Skips, func(s Skip) bool { return s.Reason != Paused && isLater(s.Last) })
-}
-
 // GiveUp notes that the tick of run has failed, unless it has had another run since.
 func (h *History) GiveUp(run Run) {
-	if state := h.States.find(run.Tick); state != nil && run.Is(h.LastAttempt(run.Tick)) {
+	if state := h.States.find(run.Tick); state != nil && run.Is(h.listedRun(run.Tick)) {
 		state.GivenUp = true
 	}
 }

@@ -35,8 +35,8 @@ const (
 	Missed  SkipReason = "missed"
 
 	// Only a State has these.
-	Edited     SkipReason = "edited"
-	Undeployed SkipReason = "undeployed"
+	Edited    SkipReason = "edited"
+	BeforeJob SkipReason = "undeployed"
 )
 
 // String returns the reason as a clause.
@@ -50,7 +50,7 @@ func (r SkipReason) String() string {
 		return "no node reported a run"
 	case Edited:
 		return "an edit of the plan dropped it"
-	case Undeployed:
+	case BeforeJob:
 		return "it is older than the job's history"
 	}
 	return string(r)
@@ -69,9 +69,8 @@ func (h *History) Follows(p plan.Plan) bool {
 
 // Follow notes that the job has the plan p at the time now. A writer calls it before any other change.
 func (h *History) Follow(p plan.Plan, now time.Time) {
-	wrongClock := h.Period.Tick.Sub(now) > plan.MaxClockSkew
 	switch {
-	case wrongClock, !h.Follows(p) && h.Caller == ByTry: // Schedule.Try accepts any time as a tick.
+	case isFarAhead(h.Period.Tick, now), !h.Follows(p) && h.Caller == ByTry: // Schedule.Try accepts any time as a tick.
 		h.Pending = time.Time{}
 	case !h.Follows(p):
 		h.replacePlan(p, now)
@@ -171,22 +170,22 @@ func (h *History) SetNext(tick time.Time) {
 	}
 }
 
-// Awaits reports whether tick has become due under the plan of h, and was neither started nor skipped.
-func (h *History) Awaits(tick time.Time) bool { return !h.Pending.IsZero() && !tick.Before(h.Pending) }
+// awaits reports whether tick has become due under the plan of h, and was neither started nor skipped.
+func (h *History) awaits(tick time.Time) bool { return !h.Pending.IsZero() && !tick.Before(h.Pending) }
 
 // MarkStarted notes that the pending ticks before that of run were skipped, and that its own was not. A tick that is only
 // rerun still counts as skipped.
 func (h *History) MarkStarted(p plan.Plan, run Run) {
 	tick := run.Tick
-	if h.Awaits(tick) {
+	if h.awaits(tick) {
 		h.skipBefore(p, tick)
 	}
 	// Without a pending tick the plan is new. A run of an earlier plan's tick must not make its past ticks pending.
-	if h.Awaits(tick) || h.Pending.IsZero() && !tick.Before(h.Period.Tick) {
+	if h.awaits(tick) || h.Pending.IsZero() && !tick.Before(h.Period.Tick) {
 		h.Pending = p.Next(tick).UTC()
 	}
 	i := h.skipOf(tick)
-	if i < 0 || run.Rerun > 0 || h.LastAttempt(tick).Outcome != Skipped {
+	if i < 0 || run.Rerun > 0 || h.listedRun(tick) != nil {
 		return
 	}
 	skip := &h.Skips[i]
@@ -203,14 +202,14 @@ func (h *History) MarkStarted(p plan.Plan, run Run) {
 
 // MarkNotStarted undoes MarkStarted for a tick whose function was not called after all.
 func (h *History) MarkNotStarted(p plan.Plan, tick time.Time) {
-	if h.LastAttempt(tick) == nil && h.Pending.Equal(p.Next(tick)) {
+	if !h.accountsFor(tick) && h.Pending.Equal(p.Next(tick)) {
 		h.Pending = tick.UTC()
 	}
 }
 
 // MarkSkipped notes that tick and the pending ticks before it were skipped, unless it is accounted for.
 func (h *History) MarkSkipped(p plan.Plan, tick time.Time, reason SkipReason) {
-	if tick.Before(h.Pending) || h.LastAttempt(tick) != nil {
+	if tick.Before(h.Pending) || h.accountsFor(tick) {
 		return
 	}
 	h.skipBefore(p, tick)
@@ -243,7 +242,7 @@ func (h *History) busyUntil(limit time.Time) time.Time {
 
 // addSkip skips the pending ticks before end for one reason.
 func (h *History) addSkip(p plan.Plan, end time.Time, reason SkipReason) {
-	if !h.Awaits(end.Add(-1)) {
+	if !h.awaits(end.Add(-1)) {
 		return
 	}
 	last := plan.Last(p, end.Add(-1)).UTC()

@@ -26,7 +26,7 @@ type Call struct {
 	Time   time.Time // when it began. Its wait for the backend counts as part of the wait of RunTick
 	Origin Origin
 
-	// AnyRerun lets a call whose tick has had its turn start the requested rerun of another tick. A function of a Go
+	// AnyRerun lets a call whose tick was run or skipped start the requested rerun of another tick. A function of a Go
 	// program may use the tick that it has passed, and so must not be called for another.
 	AnyRerun bool
 }

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl"
-	"github.com/pawl-lock/pawl/internal/client/history"
 	"github.com/pawl-lock/pawl/internal/client/plan"
 )
 
@@ -62,7 +61,7 @@ func JudgeJob(job pawl.Job, read time.Time) Job {
 	if j.Pause != nil {
 		return j
 	}
-	interrupted := j.Latest != nil && j.Latest.Outcome == "interrupted"
+	interrupted := j.Latest != nil && j.Latest.Outcome == pawl.OutcomeInterrupted
 	switch {
 	case j.Latest == nil:
 	case interrupted && j.Running == nil && j.Rerunnable != nil && j.hasFailed(j.Latest.Tick):
@@ -112,7 +111,7 @@ func (j *Job) continues(runs []pawl.JobRun) bool {
 		return !j.Running.RerunRequested
 	case j.External, latest.NextAttempt.IsZero(): // No process may be waiting.
 		return false
-	case latest.Outcome == "died" && j.LastSuccess != nil: // It may have died at any time during its run.
+	case latest.Outcome == pawl.OutcomeDied && j.LastSuccess != nil: // It may have died at any time during its run.
 		return j.read.Sub(latest.NextAttempt) <= j.longestSuccess()+overdueAfter
 	}
 	return j.read.Sub(latest.NextAttempt) <= overdueAfter
@@ -121,7 +120,7 @@ func (j *Job) continues(runs []pawl.JobRun) bool {
 // hasFailed reports whether the job shows tick as failed.
 func (j *Job) hasFailed(tick time.Time) bool {
 	run, ok := j.RerunnableTick(tick)
-	return ok && run.Outcome == "failed"
+	return ok && run.Outcome == pawl.OutcomeFailed
 }
 
 // RerunnableTick returns the entry of tick in RerunnableTicks.
@@ -142,7 +141,7 @@ func (j *Job) endedRuns() []pawl.JobRun {
 	}
 	runs := slices.DeleteFunc(j.Recent(), func(r pawl.JobRun) bool {
 		inFuture := r.Tick.Sub(j.read) > plan.MaxClockSkew && !r.Tick.Equal(j.Last.Tick)
-		return inFuture || r.Outcome == "skipped"
+		return inFuture || r.Outcome == pawl.OutcomeSkipped
 	})
 	if len(runs) == 0 {
 		return []pawl.JobRun{*j.Last}
@@ -154,16 +153,16 @@ func (j *Job) endedRuns() []pawl.JobRun {
 // explains them.
 func judgeInterruptions(runs []pawl.JobRun) string {
 	n := 1 // the interruptions of the latest tick
-	for n < len(runs) && runs[n].Outcome == "interrupted" && runs[n].Tick.Equal(runs[0].Tick) {
+	for n < len(runs) && runs[n].Outcome == pawl.OutcomeInterrupted && runs[n].Tick.Equal(runs[0].Tick) {
 		n++
 	}
 	lasting := endOf(&runs[0]).Sub(endOf(&runs[n-1])) > overdueAfter
 	switch {
 	case n >= maxInterruptions, n >= minInterruptions && lasting:
 		return "its runs keep being interrupted, as by a time limit or by restarts"
-	case n == len(runs), runs[n].Outcome == "succeeded":
+	case n == len(runs), runs[n].Outcome == pawl.OutcomeSucceeded:
 		return ""
-	case runs[n].Outcome == "interrupted":
+	case runs[n].Outcome == pawl.OutcomeInterrupted:
 		return "its last two ticks were interrupted, as by a time limit or by restarts"
 	}
 	return "a run has failed, and the next one was interrupted"
@@ -183,7 +182,7 @@ func (j *Job) longestRun() time.Duration {
 func (j *Job) longestSuccess() time.Duration {
 	longest := j.LastSuccess.Duration
 	for _, r := range j.Recent() {
-		if r.Outcome == "succeeded" {
+		if r.Outcome == pawl.OutcomeSucceeded {
 			longest = max(longest, r.Duration)
 		}
 	}
@@ -192,7 +191,7 @@ func (j *Job) longestSuccess() time.Duration {
 
 // IsFailure reports whether a run that has ended needs attention.
 func IsFailure(r *pawl.JobRun) bool {
-	return r.Outcome != "succeeded" && r.Outcome != "interrupted" && r.Outcome != "skipped"
+	return r.Outcome != pawl.OutcomeSucceeded && r.Outcome != pawl.OutcomeInterrupted && r.Outcome != pawl.OutcomeSkipped
 }
 
 // Troubled reports whether the job needs attention.
@@ -207,7 +206,7 @@ func (j *Job) OpenTicks() int {
 	n := 0
 	for _, r := range j.RerunnableTicks() {
 		isEnded := r.NextAttempt.IsZero() || j.Troubled()
-		if isEnded && r.Outcome != "succeeded" && r.Error != history.Undeployed.String() {
+		if isEnded && r.Outcome != pawl.OutcomeSucceeded && r.SkipReason != pawl.SkippedBeforeJob {
 			n++
 		}
 	}
@@ -228,9 +227,9 @@ func (j *Job) State() string {
 		return "running"
 	case j.Latest == nil:
 		return "new"
-	case j.Latest.Outcome == "failed":
+	case j.Latest.Outcome == pawl.OutcomeFailed:
 		return "retrying"
-	case j.Latest.Outcome != "succeeded":
+	case j.Latest.Outcome != pawl.OutcomeSucceeded:
 		return "interrupted"
 	case j.Next.IsZero():
 		return "ended"
@@ -282,7 +281,7 @@ func (j *Job) RerunWarning(run pawl.JobRun) string {
 	for _, r := range append(j.Recent(), run) {
 		// A later attempt may have failed beside the hung one, or the tick was skipped because of it.
 		isRelated := r.Tick.Equal(run.Tick) || j.Last != nil && r.Tick.Equal(j.Last.Tick)
-		if isRelated && (r.Abandoned || r.Outcome == "died") {
+		if isRelated && (r.Abandoned || r.Outcome == pawl.OutcomeDied) {
 			return "the earlier run may still execute, and would overlap the rerun. Make sure that " +
 				cmp.Or(r.Node, "its node") + " has stopped"
 		}
@@ -303,11 +302,11 @@ func TickDetails(r *pawl.JobRun) string {
 	switch {
 	case r.RerunRequested:
 		return "a rerun is requested"
-	case r.Outcome == "succeeded":
+	case r.Outcome == pawl.OutcomeSucceeded:
 		return "its record was deleted"
 	case r.NextAttempt.IsZero():
 		return r.Error
-	case r.Outcome == "failed":
+	case r.Outcome == pawl.OutcomeFailed:
 		return "it waits for a retry: " + r.Error
 	}
 	return "it waits for a takeover"

@@ -48,7 +48,7 @@ func (a *analysis) mayHaveBegun(r *Run) bool {
 // wasSuperseded reports whether c has skipped its tick for the next one.
 func (c *Call) wasSuperseded() bool {
 	refusal, ok := errors.AsType[*pawl.TickError](c.Err)
-	return ok && refusal.Reason == "skipped" && strings.Contains(refusal.Error(), "the next tick")
+	return ok && refusal.Reason == pawl.TickSkipped && strings.Contains(refusal.Error(), "the next tick")
 }
 
 // checkFalseSkips: RunTick gives way to the next tick only when that is due, and not if a run of its own tick has died

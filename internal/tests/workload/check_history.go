@@ -32,7 +32,7 @@ func checkJobHistory(a *analysis) {
 				a.failf("%v sees %+v, but %s", c, *shown, problem)
 			}
 		}
-		if s := c.Job.LastSuccess; s != nil && s.Outcome != "succeeded" {
+		if s := c.Job.LastSuccess; s != nil && s.Outcome != pawl.OutcomeSucceeded {
 			a.failf("%v sees %+v as the last success", c, *s)
 		}
 		a.checkUpToDate(c)
@@ -88,22 +88,22 @@ func (a *analysis) judgeShown(c *Call, shown *pawl.JobRun) string {
 	}
 	var happened bool
 	switch shown.Outcome {
-	case "running":
+	case pawl.OutcomeRunning:
 		return "" // see checkUpToDate
-	case "skipped":
+	case pawl.OutcomeSkipped:
 		tick := shown.Tick.Sub(a.Start)
-		happened = !strings.Contains(shown.Error, "paused") || a.mayBePaused(span{tick, c.Ended})
-	case "succeeded":
+		happened = shown.SkipReason != pawl.SkippedPaused || a.mayBePaused(span{tick, c.Ended})
+	case pawl.OutcomeSucceeded:
 		happened = ended(func(r *Run) bool { return r.Succeeded })
-	case "panicked":
+	case pawl.OutcomePanicked:
 		happened = ended(func(r *Run) bool { return r.Panicked })
-	case "interrupted":
+	case pawl.OutcomeInterrupted:
 		happened = ended(func(r *Run) bool {
 			return !r.Succeeded && !r.Panicked && (r.interrupted(a.Program) || r.Job.Call.Process.Exit != "")
 		})
-	case "lost":
+	case pawl.OutcomeLost:
 		happened = ended(func(r *Run) bool { return !r.Panicked && (r.Job.Lost != "" || !r.Recordable) })
-	case "failed":
+	case pawl.OutcomeFailed:
 		if strings.Contains(shown.Error, "no attempts left") {
 			happened = a.mayBeExhausted(shown.Tick.Sub(a.Start), c.Ended)
 		} else if shown.Abandoned {
@@ -111,7 +111,7 @@ func (a *analysis) judgeShown(c *Call, shown *pawl.JobRun) string {
 		} else {
 			happened = ended(func(r *Run) bool { return !r.Panicked && (!r.Succeeded || a.outlastedMutex(r)) })
 		}
-	case "died":
+	case pawl.OutcomeDied:
 		happened = slices.ContainsFunc(a.calls[scheduleName], func(node *Call) bool {
 			return ranOn(shown, node.Process) && a.mayHaveVanished(node, c.Ended)
 		})

@@ -181,7 +181,7 @@ func (a jobAction) latestNotRerunnable() error {
 		why = fmt.Sprintf("attempt %d of the tick %s is running", j.Running.Attempt, localTick(j.Running.Tick))
 	case !j.Next.IsZero() && j.Next.Before(time.Now()):
 		why = fmt.Sprintf("the tick %s is due, and no node has started it", localTick(j.Next))
-	case j.Latest != nil && j.Latest.Outcome == "succeeded":
+	case j.Latest != nil && j.Latest.Outcome == pawl.OutcomeSucceeded:
 		why = fmt.Sprintf("its latest tick, %s, has succeeded. To run it again, first delete its record: "+
 			"pawl delete-result %s --tick %s", localTick(j.Latest.Tick), a.r.target.flags(),
 			nameOperand(jobname.OfClaim(j.Name, j.Latest.Tick, 0)))

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
@@ -18,169 +17,7 @@ import (
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
-// This file has Schedule.Try and Schedule.RunTick, for callers that get each tick from another scheduler.
-
-// TickError says why a call has not run a tick. It matches [ErrHeld].
-type TickError struct {
-	Name string
-	Tick time.Time
-
-	// Reason is one of these. Only the first three are no cause for concern.
-	//
-	//	"succeeded"
-	//	"running"  on another node
-	//	"paused"   the job is paused, or was paused at the tick
-	//	"failed"   and neither a retry nor a rerun is due
-	//	"unknown"  the tick is recorded, but no outcome was reported
-	//	"blocked"  the job's mutex is held, usually by an earlier run
-	//	"skipped"  for the next tick, by an earlier call, or because its record may have expired
-	Reason string
-
-	Run   *JobRun   // the run that Reason refers to, or nil
-	Pause *JobPause // nil unless the job is paused
-
-	decision due.Decision // of admit, or zero
-	stored   *history.Run // Run, if the tick has had it
-	held     error        // the response of the job's mutex, or nil
-	changing bool         // another node is between a lock and the history, so a call in a moment may know more
-
-	behindRerun bool // the tick's own run is blocked by a rerun that an operator has requested
-}
-
-// reasonBlocked is the only TickError.Reason that is no due.Reason.
-const reasonBlocked = "blocked"
-
-func (e *TickError) Error() string {
-	text := fmt.Sprintf("pawl: job %q: the tick %s ", e.Name, plan.Format(e.Tick))
-	switch due.Reason(e.Reason) {
-	case due.Paused:
-		if e.Pause == nil {
-			return text + "was skipped: the job was paused"
-		}
-		return text + "is skipped: the job is paused by " + printable(e.Pause.By) + detail(e.Pause.Reason)
-	case reasonBlocked:
-		return text + "is blocked" + e.blocker()
-	case due.Skipped:
-		switch {
-		case e.decision.Reason == due.Missed && e.held != nil:
-			return text + "was skipped: until the next tick it was blocked" + e.blocker()
-		case e.decision.Reason == due.Missed:
-			return text + "was skipped: the next tick became due while this call waited"
-		case e.Run == nil:
-			return text + "is too old to be run: it may have been run already, and its record may have expired"
-		}
-		return text + "was skipped" + detail(e.Run.Error)
-	case due.Unknown:
-		text += "has an unknown outcome"
-	case due.Running:
-		text += "is running"
-	default:
-		text += "has " + e.Reason
-	}
-
-	if e.Run == nil {
-		return text
-	}
-	return text + fmt.Sprintf(" in attempt %d on %s", e.Run.Attempt, printable(e.Run.Node)) + detail(e.Run.Error)
-}
-
-// blocker returns the end of a message about a blocked tick.
-func (e *TickError) blocker() string {
-	if e.Run != nil {
-		return fmt.Sprintf(" by the run of %s on %s", plan.Format(e.Run.Tick), printable(e.Run.Node))
-	}
-	if held, ok := errors.AsType[*HeldError](e.held); ok {
-		return fmt.Sprint(": the job's lock is held by ", held.Holder)
-	}
-	return ": the job's lock is held"
-}
-
-// detail returns a text of another process as the end of a message.
-func detail(text string) string {
-	if text == "" {
-		return ""
-	}
-	return ": " + printable(text)
-}
-
-// Is makes the error match [ErrHeld].
-func (e *TickError) Is(target error) bool { return target == ErrHeld }
-
-// Unwrap returns the [*HeldError] of the job's mutex, if that has refused the call.
-func (e *TickError) Unwrap() error { return e.held }
-
-// isByOtherLine reports whether the tick has succeeded or is running, but with the command of another crontab line.
-func (e *TickError) isByOtherLine(c plan.Call) bool {
-	run := e.stored
-	return run != nil && (run.Outcome == history.Succeeded || run.Outcome == history.Running) && run.Rerun == 0 &&
-		c.IsOtherLine(run.Origin, run.Started)
-}
-
-func (s *Schedule) tickError(tick time.Time, reason due.Reason, run *history.Run, pause history.Pause) *TickError {
-	return &TickError{Name: s.name, Tick: tick, Reason: string(reason), Run: jobRunOf(run), Pause: jobPauseOf(pause), stored: run}
-}
-
-// refusal returns the error for the decision d about c. held is the response of the job's mutex, or nil.
-func (s *Schedule) refusal(c due.Claim, d due.Decision, held error) *TickError {
-	e := s.tickError(c.Tick, reasonBlocked, nil, c.Pause)
-	e.decision = d
-	e.held = held
-	switch d.Reason {
-	case due.Paused:
-		e.Reason = string(due.Paused)
-	case due.TooOld, due.Missed:
-		e.Reason = string(due.Skipped)
-	}
-	if held != nil && c.History != nil {
-		e.Run = jobRunOf(c.History.Running)
-		e.behindRerun = e.Run != nil && e.Run.RerunRequested
-	}
-	return e
-}
-
-// Try acquires a tick without waiting, for callers that have their own scheduler. [ErrHeld] means that there is nothing
-// to do: some node is running the tick or has run it, or an earlier run is under way. As a [*TickError] it means that
-// the job is paused, or that the tick is so old that its record may have expired. [ErrUnavailable] means that the
-// backend did not decide. ctx bounds the call. After a success the caller must call End.
-//
-// A tick that an earlier run blocks is left to a later call, unless SkipMissed is set. Unlike [Schedule.RunTick], Try
-// starts no retry or rerun, does not limit the attempts, and needs no history.
-//
-// Try does not check that tick is a tick of the plan, as RunTick does. Any other time counts as a tick of its own, so
-// pass the scheduled time on every node, and not the current time.
-func (s *Schedule) Try(ctx context.Context, tick time.Time) (*Turn, error) {
-	if err := s.checkName(); err != nil {
-		return nil, err
-	}
-	if s.plan == nil {
-		return nil, invalid("schedule %q: the plan is nil", s.name)
-	}
-	s = s.forCall(history.ByTry, s.plan, time.Local)
-	s.rules.Attempts = math.MaxInt
-	s.rules.Retries = 0
-	turn, err := s.admit(ctx, &recorder{schedule: s}, due.Claim{Tick: tick})
-	if refusal, ok := err.(*TickError); ok && refusal.held != nil {
-		return nil, refusal.held
-	}
-	if errors.Is(err, driver.ErrDone) {
-		return nil, &tickDoneError{name: s.name, tick: tick}
-	}
-	return turn, err
-}
-
-// tickDoneError is the error of Try for a tick that has had its turn. It wraps ErrHeld without the text of that error,
-// which blames another caller. On a backend without Once, the run may still be under way.
-type tickDoneError struct {
-	name string
-	tick time.Time
-}
-
-func (e *tickDoneError) Error() string {
-	return fmt.Sprintf("pawl: %q: the tick %s was already started or skipped, by this node or another: there is nothing to do",
-		e.name, e.tick.UTC().Format(time.RFC3339))
-}
-
-func (e *tickDoneError) Unwrap() error { return ErrHeld }
+// This file has Schedule.RunTick, for a process that another scheduler starts for one tick.
 
 const (
 	maxTickPoll = 1500 * time.Millisecond      // between two tries of RunTick, on average
@@ -306,7 +143,7 @@ func (c *tickCall) await(ctx context.Context) (*Turn, error) {
 		}
 
 		var left time.Duration
-		if refusal.Reason == string(due.Running) || refusal.decision.Action == due.Wait || errors.Is(err, ErrUnavailable) {
+		if refusal.Reason == TickRunning || refusal.decision.Action == due.Wait || errors.Is(err, ErrUnavailable) {
 			left = time.Until(c.giveUp)
 		}
 		if e, ok := errors.AsType[*driverkit.HoldBackError](err); ok && !endsBefore(ctx, e.Until) {
@@ -359,7 +196,7 @@ func (c *tickCall) try(ctx context.Context) (*Turn, error) {
 	return turn, err
 }
 
-// tryAgain is try for a tick that has had its turn. If tooOld is not nil, it only may have had one.
+// tryAgain is try for a tick that was run or skipped. If tooOld is not nil, that is not certain.
 func (c *tickCall) tryAgain(ctx context.Context, tooOld *TickError) (*Turn, error) {
 	entries, err := c.schedule.readEntries(ctx)
 	if err != nil {
@@ -371,16 +208,16 @@ func (c *tickCall) tryAgain(ctx context.Context, tooOld *TickError) (*Turn, erro
 		rules.Retries = 0
 	}
 	d := rules.Again(time.Now(), tick, entries)
-	last := entries.History.LastKnown(tick)
+	last := entries.History.Status(tick, time.Now())
 	if d.Action != due.Run && d.Reason != due.Running && c.anyRerun && !c.sawRun {
 		d = cmp.Or(rules.FirstRequested(time.Now(), entries), d)
 	}
 	switch {
 	case d.Action == due.Run:
-	case tooOld != nil && (last == nil || last.Outcome == history.Skipped):
+	case tooOld != nil && !last.HasBegun():
 		return nil, tooOld
 	default:
-		refusal := c.schedule.tickError(tick, cmp.Or(d.Reason, due.Failed), last, entries.Pause)
+		refusal := c.schedule.tickError(tick, cmp.Or(d.Reason, due.Failed), &last.Run, entries.Pause)
 		// A tick is recorded before its outcome is stored.
 		refusal.changing = d.Reason == due.Unknown || d.Reason == due.Running && last.Rerun == 0
 		return nil, refusal

@@ -1,0 +1,128 @@
+package history
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/pawl-lock/pawl/internal/client/plan"
+)
+
+// This file says what has become of a tick. Callers need not know which field of a history has that.
+
+// Status is all that a history knows about one tick.
+type Status struct {
+	// Run is the tick's last attempt, which may be in progress. For a skipped tick it is attempt 0 with the outcome
+	// Skipped. If the history does not know the tick, its outcome is Unknown.
+	Run
+
+	// Listed says that the history has all fields of that run. Of an older one it keeps only the number and the outcome.
+	Listed bool
+
+	// Pending says that the tick is one of the job's plan, and was neither started nor skipped.
+	Pending bool
+
+	// Superseded says that a later tick was started, or skipped for another reason than a pause.
+	Superseded bool
+
+	// Rerunnable says that the tick has failed, was skipped or interrupted, or has had its record deleted.
+	Rerunnable bool
+
+	// AwaitsTakeover says that the run has stopped without finishing the tick, and that a node is to take it over. That ends
+	// when the tick is superseded, except for a rerun that an operator has requested.
+	AwaitsTakeover bool
+}
+
+// HasBegun reports whether the tick has had a run.
+func (s *Status) HasBegun() bool { return s.Outcome != Unknown && s.Outcome != Skipped }
+
+// Status returns the status of tick at the time now.
+func (h *History) Status(tick, now time.Time) Status {
+	s := Status{Superseded: h.isSuperseded(tick, now)}
+	s.Run, s.Listed = h.lastAttempt(tick)
+	s.Pending = h.awaits(tick) && !h.accountsFor(tick)
+
+	state := h.States.find(tick)
+	if state == nil || now.Sub(tick) >= state.Keep || s.Outcome == Running {
+		return s
+	}
+	notYetDue := state.Attempt == 0 && tick.After(now) // An edit has dropped it, but a node with the earlier plan would run it.
+	s.Rerunnable = !notYetDue && (state.Outcome != Succeeded || state.Deleted)
+
+	stopped := s.Outcome == Interrupted || s.Outcome == Died || s.Outcome == Lost
+	s.AwaitsTakeover = stopped && !s.Final && !state.GivenUp && (s.Requested || !s.Superseded)
+	return s
+}
+
+// Rerunnable returns the status of each tick that can be rerun, the oldest first.
+func (h *History) Rerunnable(now time.Time) []Status {
+	var all []Status
+	for _, state := range h.States {
+		if s := h.Status(state.Tick, now); s.Rerunnable {
+			all = append(all, s)
+		}
+	}
+	return all
+}
+
+// LatestRerunnable returns the latest tick that was run or skipped, if that can be rerun and has not succeeded. Otherwise,
+// and while the next tick is due, it returns the zero time.
+func (h *History) LatestRerunnable(now time.Time) time.Time {
+	next := cmp.Or(h.Period.Next, h.Next)
+	if h.Caller == ByTry || !next.IsZero() && !now.Before(next) {
+		return time.Time{}
+	}
+	for _, state := range slices.Backward(h.States) {
+		if state.Outcome == string(Edited) || isFarAhead(state.Tick, now) {
+			continue
+		}
+		if s := h.Status(state.Tick, now); s.Rerunnable && s.Outcome != Succeeded && !s.Superseded {
+			return state.Tick
+		}
+		break
+	}
+	return time.Time{}
+}
+
+// lastAttempt returns Status.Run and Status.Listed.
+func (h *History) lastAttempt(tick time.Time) (_ Run, listed bool) {
+	run, state, series := h.listedRun(tick), h.States.find(tick), h.skipOf(tick)
+	switch {
+	case state != nil && (run == nil || run == h.Success && run.Attempt < state.Attempt):
+		return state.run(), false
+	case run != nil:
+		return *run, true
+	case series >= 0:
+		return Run{Tick: tick.UTC(), Outcome: Skipped, Skip: h.Skips[series].Reason}, false
+	}
+	return Run{Tick: tick.UTC(), Outcome: Unknown}, false
+}
+
+// listedRun returns the last run of tick that h has in full, or nil.
+func (h *History) listedRun(tick time.Time) *Run {
+	runs := []*Run{h.Running, h.Last}
+	for i := range h.Earlier {
+		runs = append(runs, &h.Earlier[i])
+	}
+	for _, r := range append(runs, h.Success) {
+		if r != nil && r.Tick.Equal(tick) {
+			return r
+		}
+	}
+	return nil
+}
+
+// accountsFor reports whether tick is in the list of runs, or in a series of skipped ticks.
+func (h *History) accountsFor(tick time.Time) bool {
+	return h.listedRun(tick) != nil || h.skipOf(tick) >= 0
+}
+
+func (h *History) isSuperseded(tick, now time.Time) bool {
+	isLater := func(t time.Time) bool { return t.After(tick) && !isFarAhead(t, now) }
+	return h.Running != nil && isLater(h.Running.Tick) ||
+		slices.ContainsFunc(h.Ended(), func(r Run) bool { return isLater(r.Tick) }) ||
+		slices.ContainsFunc(h.Skips, func(s Skip) bool { return s.Reason != Paused && isLater(s.Last) })
+}
+
+// isFarAhead reports whether t must be from a node with a wrong clock. Such a time would hide all that follows it.
+func isFarAhead(t, now time.Time) bool { return t.Sub(now) > plan.MaxClockSkew }

@@ -1,0 +1,103 @@
+package pawl
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/pawl-lock/pawl/internal/client/due"
+	"github.com/pawl-lock/pawl/internal/client/history"
+	"github.com/pawl-lock/pawl/internal/client/jobname"
+	"github.com/pawl-lock/pawl/internal/client/plan"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
+)
+
+// This file reads what a starting node needs for its decision about the latest tick.
+
+// firstDecision returns what a node does first, and the record of an earlier tick if it has needed one.
+func (s *Schedule) firstDecision(ctx context.Context, now time.Time) (d due.Decision, earlier due.Record, err error) {
+	latest := plan.Last(s.plan, now)
+	next := s.plan.Next(now)
+	if latest.IsZero() && next.IsZero() {
+		s.client.warn("pawl: the plan of a scheduled job has no ticks", "lock", s.name)
+	}
+
+	if s.opts.Retries > 0 {
+		if err := s.requireHistory(ctx, "Retries"); err != nil {
+			return d, earlier, err
+		}
+	}
+	if err := s.checkZone(ctx, next); driverkit.Permanent(err) { // claim repeats the check if the backend has failed
+		return d, earlier, err
+	}
+	if err := s.checkPauseAccess(ctx, next); err != nil {
+		return d, earlier, err
+	}
+
+	var h *history.History
+	switch need := s.rules.Needs(now); need {
+	case due.HistoryIfAtHand:
+		ctx, cancel := context.WithDeadline(ctx, s.rules.Deadline(latest))
+		defer cancel()
+		h, _ = s.readHistory(ctx, need)
+	case due.History:
+		err = s.retry(ctx, latest, func() (err error) {
+			h, err = s.readHistory(ctx, need)
+			if err == nil && s.rules.NeedsRecord(h) {
+				earlier, err = s.recordAtStart(ctx, latest, next)
+			}
+			return err
+		})
+	}
+
+	return s.rules.Start(now, cmp.Or(h, &history.History{}), earlier), earlier, err
+}
+
+// checkPauseAccess returns ErrDenied if the node may not read the pause. Run then fails at its start, while a
+// deployment can still be stopped. next is the coming tick.
+func (s *Schedule) checkPauseAccess(ctx context.Context, next time.Time) error {
+	if time.Until(next) < time.Minute { // The tick shows it soon enough, and must not be delayed.
+		return nil
+	}
+	read, cancel := context.WithTimeout(ctx, historyTimeout)
+	defer cancel()
+	_, err := s.store().read(read, jobname.Pause.Of(s.name))
+	if errors.Is(err, ErrDenied) {
+		return s.store().pauseError(ctx, err)
+	}
+	return nil
+}
+
+// recordAtStart returns the last record before latest, or the zero record. The search takes up to 60 requests. With
+// SkipMissed it ends halfway to the tick next, which would be skipped if it passed meanwhile.
+func (s *Schedule) recordAtStart(ctx context.Context, latest, next time.Time) (due.Record, error) {
+	if !s.opts.SkipMissed || next.IsZero() {
+		return s.recordBefore(ctx, latest)
+	}
+	search, cancel := context.WithTimeout(ctx, time.Until(next)/2)
+	defer cancel()
+	record, err := s.recordBefore(search, latest)
+	if err != nil && search.Err() != nil && ctx.Err() == nil {
+		return due.Record{}, nil
+	}
+	return record, err
+}
+
+// recordBefore returns the last record before tick, or the zero record.
+func (s *Schedule) recordBefore(ctx context.Context, tick time.Time) (due.Record, error) {
+	for range history.RememberedTicks {
+		tick = plan.Last(s.plan, tick.Add(-1))
+		if tick.IsZero() {
+			break
+		}
+		result, found, err := s.lookUp(ctx, tick)
+		if err != nil {
+			return due.Record{}, err
+		}
+		if found {
+			return recordOf(tick, result), nil
+		}
+	}
+	return due.Record{}, nil
+}
