@@ -12,6 +12,7 @@ import (
 	"github.com/pawl-lock/pawl/internal/client/due"
 	"github.com/pawl-lock/pawl/internal/client/history"
 	"github.com/pawl-lock/pawl/internal/client/jobname"
+	"github.com/pawl-lock/pawl/internal/client/slots"
 )
 
 // This file has admit, through which every run begins. It acquires the run's locks, the tick and the job's mutex.
@@ -268,20 +269,29 @@ var errSuperseded = fmt.Errorf("the next tick is due (%w)", ErrHeld)
 // obtain acquires t, a lock of the run of c, and reports whether it had another holder. A caller that queues then
 // applies the decision of ifBusy. It also waits for a backend that fails, until its tick is superseded.
 func (s *Schedule) obtain(ctx context.Context, t *target, c due.Claim, ifBusy func() due.Decision) (*Lease, bool, error) {
+	sent := time.Now()
 	l, err := t.obtain(ctx, modeTry)
+	s.store().observe(ctx, sent, err)
 	busy := errors.Is(err, ErrHeld) && ctx.Err() == nil // The cause of ctx may match ErrHeld too.
 	var d due.Decision
 	if busy {
 		d = ifBusy()
 	}
+	if !s.rules.Queues(c) || d.Action == due.Skip || !busy && !errors.Is(err, ErrUnavailable) {
+		return l, busy, err
+	}
+
+	s.slot.Release()
 	switch {
-	case !s.rules.Queues(c), d.Action == due.Skip:
-	case busy && d.Until.IsZero():
-		l, err = t.obtain(ctx, modeWait)
-	case busy:
-		l, err = t.waitUntilSuperseded(ctx, err, d.Until)
-	case errors.Is(err, ErrUnavailable): // Lock allows for a slower backend than TryLock.
+	case !busy: // Lock allows for a slower backend than TryLock.
 		l, err = t.waitForBackend(ctx, err, s.rules.Deadline(c.Tick))
+	case d.Until.IsZero():
+		l, err = t.obtain(ctx, modeWait)
+	default:
+		l, err = t.waitUntilSuperseded(ctx, err, d.Until)
+	}
+	if err == nil {
+		s.slot.Acquire(ctx, slots.Finish)
 	}
 	return l, busy, err
 }

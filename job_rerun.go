@@ -19,9 +19,8 @@ import (
 // number of requests for one failure give one run. It does not wait for that run. A tick that has succeeded is refused,
 // unless its record was deleted with [Client.DeleteResult].
 //
-// One node in [Schedule.Run] starts the rerun with the same [Tick], when no tick is due and the job's mutex is free. For
-// [Job.Rerunnable] that takes about half a minute. For another tick it takes until the job's next run or the start of a
-// node, and at most an hour. A call of [Schedule.RunTick] for that tick starts it too.
+// One node in [Schedule.Run] starts the rerun with the same [Tick] within about 10 s, or else when no tick is due and the
+// job's mutex is free. A call of [Schedule.RunTick] for that tick starts it too.
 // If the failed run is [JobRun.Abandoned] or has died, it may still be executing, and the rerun may overlap it.
 //
 // RerunJob returns [ErrNotHeld] if the job has no history, [ErrInvalid] with the reason if that attempt cannot be rerun,
@@ -68,11 +67,14 @@ func (c *Client) RerunJob(ctx context.Context, name string, tick time.Time, atte
 		}
 	}
 
-	// The nodes poll the second entry, and read the first when that has changed.
+	// A node reads the first entry of each tick only when the second has changed.
 	if err := store.putRequest(ctx, store.requestName(tick), request, retentionOf(h)); err != nil {
 		return o.wrap(err)
 	}
-	return o.wrap(store.putRequest(ctx, jobname.LastRequest.Of(name), request, retentionOf(h)))
+	if err := store.putRequest(ctx, jobname.LastRequest.Of(name), request, retentionOf(h)); err != nil {
+		return o.wrap(err)
+	}
+	return o.wrap(c.notifyNodes(ctx, name))
 }
 
 const deleteFirst = "To run it again, first delete its record with 'pawl delete-result --tick' or DeleteResult"

@@ -13,6 +13,7 @@ import (
 	"github.com/pawl-lock/pawl/internal/client/holdsonly"
 	"github.com/pawl-lock/pawl/internal/client/jobname"
 	"github.com/pawl-lock/pawl/internal/client/plan"
+	"github.com/pawl-lock/pawl/internal/client/slots"
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/task"
 )
@@ -48,11 +49,14 @@ func (s *Schedule) RunTick(ctx context.Context, tick time.Time, wait time.Durati
 	case wait < 0:
 		return invalid("schedule %q: the wait is negative: %v", s.name, wait)
 	}
+
+	process := plan.CallOf(ctx, time.Now())
+	s.slot.Acquire(ctx, slots.Call)
+	defer s.slot.Release()
 	if err := s.checkTick(ctx, tick); err != nil {
 		return err
 	}
 
-	process := plan.CallOf(ctx, time.Now())
 	call := &tickCall{schedule: s, recorder: &recorder{schedule: s, origin: process.Origin},
 		giveUp: time.Now().Add(min(wait, forever)), claim: due.Claim{Tick: tick, Called: process.Time},
 		anyRerun: process.AnyRerun}
@@ -126,7 +130,9 @@ func (c *tickCall) await(ctx context.Context) (*Turn, error) {
 	var changingSince time.Time
 	previous := &TickError{}
 	for tries := 0; ; tries++ {
+		c.schedule.slot.Acquire(ctx, slots.Call)
 		turn, err := c.try(ctx)
+		c.schedule.slot.Release()
 		if err == nil || ctx.Err() != nil {
 			return turn, err
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/pawl-lock/pawl/internal/client/history"
 	"github.com/pawl-lock/pawl/internal/client/jobname"
 	"github.com/pawl-lock/pawl/internal/client/plan"
+	"github.com/pawl-lock/pawl/internal/client/slots"
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 )
 
@@ -23,6 +24,8 @@ func (s *Schedule) firstDecision(ctx context.Context, now time.Time) (d due.Deci
 		s.client.warn("pawl: the plan of a scheduled job has no ticks", "lock", s.name)
 	}
 
+	s.slot.Acquire(ctx, slots.Poll)
+	defer s.slot.Release()
 	if s.opts.Retries > 0 {
 		if err := s.requireHistory(ctx, "Retries"); err != nil {
 			return d, earlier, err

@@ -6,13 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/client/due"
 	"github.com/pawl-lock/pawl/internal/client/history"
 	"github.com/pawl-lock/pawl/internal/client/jobname"
+	"github.com/pawl-lock/pawl/internal/client/slots"
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 )
 
@@ -25,9 +25,10 @@ var errNoHistory = fmt.Errorf("this backend keeps no history of jobs: %w", error
 type jobStore struct {
 	driver driver.Driver
 	name   string
+	slot   *slots.Slot // of the node or call that uses it; nil for an operator
 }
 
-func (c *Client) jobStore(name string) jobStore { return jobStore{c.driver, name} }
+func (c *Client) jobStore(name string) jobStore { return jobStore{driver: c.driver, name: name} }
 
 // openJob is jobStore for a name that has not been checked.
 func (c *Client) openJob(name string) (jobStore, error) {
@@ -49,7 +50,18 @@ func (s jobStore) result(ctx context.Context, name string) (driver.Result, error
 	if !ok {
 		return driver.Result{}, errNoHistory
 	}
-	return results.Result(withoutCause(ctx), name)
+	sent := time.Now()
+	r, err := results.Result(withoutCause(ctx), name)
+	s.observe(ctx, sent, err)
+	return r, err
+}
+
+// observe reports the result of a request to the job's slot. A request that its caller has soon ended says nothing.
+func (s jobStore) observe(ctx context.Context, sent time.Time, err error) {
+	took := time.Since(sent)
+	if ctx.Err() == nil || took >= slots.Timeout {
+		s.slot.Observe(took, resultOf(err).failed() && !errors.Is(err, ErrNotHeld))
+	}
 }
 
 // read returns the value of an entry, or nil if there is none.
@@ -71,7 +83,10 @@ func (s jobStore) write(ctx context.Context, name string, version int64, entry a
 	if err != nil {
 		return err
 	}
-	return afterWrite(results.PutResult(withoutCause(ctx), name, value, ceilMillis(keep)))
+	sent := time.Now()
+	err = results.PutResult(withoutCause(ctx), name, value, ceilMillis(keep))
+	s.observe(ctx, sent, err)
+	return afterWrite(err)
 }
 
 // remove deletes an entry. It returns ErrNotHeld if there was none, and ErrHeld if it was
@@ -186,11 +201,7 @@ func (s jobStore) requests(ctx context.Context, e *history.Entries, ticks ...tim
 		}
 	}
 	requests, errs := make([]history.Request, len(ticks)), make([]error, len(ticks))
-	var reading sync.WaitGroup
-	for i, tick := range ticks {
-		reading.Go(func() { requests[i], errs[i] = s.request(ctx, s.requestName(tick)) })
-	}
-	reading.Wait()
+	s.slot.Each(ctx, len(ticks), func(i int) { requests[i], errs[i] = s.request(ctx, s.requestName(ticks[i])) })
 	return requests, cmp.Or(errs...)
 }
 

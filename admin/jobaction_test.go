@@ -71,7 +71,7 @@ func TestRerunsTheAttemptThatWasShown(t *testing.T) {
 			})()
 		}
 		time.Sleep(time.Minute)
-		form := s.press("rerun", "no paper", "within about half a minute")
+		form := s.press("rerun", "no paper", "within seconds")
 		s.submit(form, "rerun", "refilled", asAnn, http.StatusSeeOther)
 		s.wants(reportPage, "Rerunrequested")
 		s.submit(form, "rerun", "", asAnn, http.StatusConflict)
@@ -226,7 +226,7 @@ func TestRerunsAnEarlierTick(t *testing.T) {
 		time.Sleep(90 * time.Minute)
 		s.wants(reportPage, "report is ok", "Ticks that can be rerun", "failedno paper")
 		s.wants("/?jobs=all", "ticks that can be rerun: 1")
-		form := s.press("rerun", "no paper", "within an hour")
+		form := s.press("rerun", "no paper", "within seconds")
 		s.submit(form, "rerun", "", asAnn, http.StatusSeeOther)
 		s.wants(reportPage, "faileda rerun is requested")
 		s.submit(form, "rerun", "", asAnn, http.StatusConflict)

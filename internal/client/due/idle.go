@@ -6,7 +6,7 @@ import (
 	"github.com/pawl-lock/pawl/internal/client/history"
 )
 
-// This file decides what a node of Run does between two ticks, and what it reads meanwhile. It goes by the history, so it
+// This file decides what a node of Run does between two ticks, and when it polls. It goes by the history, so it
 // also covers the ticks of an earlier plan.
 
 // Idle returns a decision for each tick that has a run to come, the oldest tick first. seenRunning is the last tick that
@@ -63,23 +63,40 @@ func (r Rules) admitIdle(now time.Time, c Claim) Decision {
 	return run(c.Tick)
 }
 
-// Interest is what an idle node polls.
-type Interest uint8
+// PollInterval is the time between two polls of a node that waits for another.
+const PollInterval = 20 * time.Second
 
-const (
-	InNothing  Interest = iota // It only checks the history now and then.
-	InRequests                 // the last request for a rerun
-	InHistory                  // all entries, since a run is in progress or is to come
-)
-
-// Interest returns what a node polls that has last read e. The pause in e is ignored.
-func (r Rules) Interest(now time.Time, e history.Entries) Interest {
+// ExpectsRun reports whether a run is in progress, is to come, or has yet to be reported, so that the history is going to
+// change. latest is the last tick that the node has turned to. A pause only delays a run, so the one in e is ignored.
+func (r Rules) ExpectsRun(now time.Time, e history.Entries, latest time.Time) bool {
 	e.Pause = history.Pause{}
-	switch {
-	case e.History.Running != nil, len(r.Idle(now, &e, time.Time{})) > 0:
-		return InHistory
-	case !e.History.LatestRerunnable(now).IsZero():
-		return InRequests
+	return awaitsReport(now, &e.History, latest) || len(r.Idle(now, &e, time.Time{})) > 0
+}
+
+func awaitsReport(now time.Time, h *history.History, latest time.Time) bool {
+	return h.Running != nil || h.Status(latest, now).Pending
+}
+
+// NextPoll returns when a node polls again that has read e and has applied the decisions of Idle, or the zero time if it
+// need not. isNotified says that its client learns of an operator's requests. Otherwise the node polls for those that
+// are the most urgent: the end of a pause that delays a run, and the rerun of the latest tick.
+func (r Rules) NextPoll(now time.Time, e history.Entries, latest time.Time, isNotified bool) (at time.Time) {
+	awaitsOperator := r.ExpectsRun(now, e, latest) || !e.History.LatestRerunnable(now).IsZero()
+	if awaitsReport(now, &e.History, latest) || awaitsOperator && !isNotified {
+		at = now.Add(PollInterval)
 	}
-	return InNothing
+	for _, d := range r.Idle(now, &e, time.Time{}) {
+		at = Earliest(at, d.Until) // of a retry
+	}
+	return at
+}
+
+// Earliest returns the earliest of the times that are not zero, or the zero time.
+func Earliest(times ...time.Time) (earliest time.Time) {
+	for _, t := range times {
+		if !t.IsZero() && (earliest.IsZero() || t.Before(earliest)) {
+			earliest = t
+		}
+	}
+	return earliest
 }

@@ -177,7 +177,7 @@ func (h *History) AllowRerun(tick time.Time, attempts int) bool {
 
 // GiveUp notes that the tick of run has failed, unless it has had another run since.
 func (h *History) GiveUp(run Run) {
-	if state := h.States.find(run.Tick); state != nil && run.Is(h.listedRun(run.Tick)) {
+	if state := h.States.find(run.Tick); state != nil && run.Is(h.findRun(run.Tick.Equal)) {
 		state.GivenUp = true
 	}
 }

@@ -86,7 +86,7 @@ func (h *History) LatestRerunnable(now time.Time) time.Time {
 
 // lastAttempt returns Status.Run and Status.Listed.
 func (h *History) lastAttempt(tick time.Time) (_ Run, listed bool) {
-	run, state, series := h.listedRun(tick), h.States.find(tick), h.skipOf(tick)
+	run, state, series := h.findRun(tick.Equal), h.States.find(tick), h.skipOf(tick)
 	switch {
 	case state != nil && (run == nil || run == h.Success && run.Attempt < state.Attempt):
 		return state.run(), false
@@ -98,29 +98,32 @@ func (h *History) lastAttempt(tick time.Time) (_ Run, listed bool) {
 	return Run{Tick: tick.UTC(), Outcome: Unknown}, false
 }
 
-// listedRun returns the last run of tick that h has in full, or nil.
-func (h *History) listedRun(tick time.Time) *Run {
-	runs := []*Run{h.Running, h.Last}
-	for i := range h.Earlier {
-		runs = append(runs, &h.Earlier[i])
-	}
-	for _, r := range append(runs, h.Success) {
-		if r != nil && r.Tick.Equal(tick) {
+// findRun returns the latest of the runs that h has in full for whose tick f is true, or nil.
+func (h *History) findRun(f func(tick time.Time) bool) *Run {
+	for _, r := range [...]*Run{h.Running, h.Last} {
+		if r != nil && f(r.Tick) {
 			return r
 		}
+	}
+	for i := range h.Earlier {
+		if f(h.Earlier[i].Tick) {
+			return &h.Earlier[i]
+		}
+	}
+	if h.Success != nil && f(h.Success.Tick) {
+		return h.Success
 	}
 	return nil
 }
 
 // accountsFor reports whether tick is in the list of runs, or in a series of skipped ticks.
 func (h *History) accountsFor(tick time.Time) bool {
-	return h.listedRun(tick) != nil || h.skipOf(tick) >= 0
+	return h.findRun(tick.Equal) != nil || h.skipOf(tick) >= 0
 }
 
 func (h *History) isSuperseded(tick, now time.Time) bool {
 	isLater := func(t time.Time) bool { return t.After(tick) && !isFarAhead(t, now) }
-	return h.Running != nil && isLater(h.Running.Tick) ||
-		slices.ContainsFunc(h.Ended(), func(r Run) bool { return isLater(r.Tick) }) ||
+	return h.findRun(isLater) != nil ||
 		slices.ContainsFunc(h.Skips, func(s Skip) bool { return s.Reason != Paused && isLater(s.Last) })
 }
 

@@ -185,7 +185,7 @@ func (h *History) MarkStarted(p plan.Plan, run Run) {
 		h.Pending = p.Next(tick).UTC()
 	}
 	i := h.skipOf(tick)
-	if i < 0 || run.Rerun > 0 || h.listedRun(tick) != nil {
+	if i < 0 || run.Rerun > 0 || h.findRun(tick.Equal) != nil {
 		return
 	}
 	skip := &h.Skips[i]

@@ -8,6 +8,11 @@
 //	@job-pause:NAME         a stored result with the pause
 //	@job-rerun:NAME         a stored result with the last request for a rerun of any tick
 //	@job-request:NAME@tick  a stored result with the last request for that tick
+//
+// All jobs of a backend share these:
+//
+//	@job-changes            a stored result that says which jobs an operator has changed
+//	@job-changes-lock       a Mutex, held while that is written
 package jobname
 
 import (
@@ -35,7 +40,11 @@ const (
 	Pause       Kind = EntryPrefix + "-pause:"
 	LastRequest Kind = EntryPrefix + "-rerun:"
 	Request     Kind = EntryPrefix + "-request:"
+	Changes     Kind = EntryPrefix + "-changes" // It has no job.
 )
+
+// ChangesMutex is the name of the mutex for the entry of the kind Changes.
+const ChangesMutex = string(Changes) + "-lock"
 
 const rerunInfix = "@rerun-"
 
@@ -75,6 +84,9 @@ func (n Name) String() string {
 
 // Parse splits a name that has one of the forms. It returns the zero Name for any other, including that of a job's mutex.
 func Parse(name string) Name {
+	if name == string(Changes) {
+		return Name{Kind: Changes}
+	}
 	for _, kind := range []Kind{History, Pause, LastRequest} {
 		if job, ok := strings.CutPrefix(name, string(kind)); ok {
 			return Name{Kind: kind, Job: job}

@@ -13,6 +13,7 @@ func TestStoredNames(t *testing.T) {
 		"a@b@rerun-12@2030-01-31T03:00:00.5Z":     {Kind: Claim, Job: "a@b", Tick: tick, Rerun: 12},
 		"a@b@zone":                                {Kind: Zone, Job: "a@b"},
 		"@job:a@zone":                             {Kind: History, Job: "a@zone"},
+		"@job-changes":                            {Kind: Changes},
 		"@job-pause:a@b":                          {Kind: Pause, Job: "a@b"},
 		"@job-rerun:a@b":                          {Kind: LastRequest, Job: "a@b"},
 		"@job-request:a@b@2030-01-31T03:00:00.5Z": {Kind: Request, Job: "a@b", Tick: tick},
@@ -24,7 +25,7 @@ func TestStoredNames(t *testing.T) {
 			t.Errorf("%q is parsed as %#v, want %#v", stored, got, name)
 		}
 	}
-	for _, other := range []string{"", "report", "me@example.com", "@jobs", "2030-01-31T03:00:00Z"} {
+	for _, other := range []string{"", "report", "me@example.com", "@jobs", ChangesMutex, "2030-01-31T03:00:00Z"} {
 		if got := Parse(other); got != (Name{}) {
 			t.Errorf("%q is parsed as %#v", other, got)
 		}

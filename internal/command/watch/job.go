@@ -270,10 +270,8 @@ func (j *Job) RerunTiming(run pawl.JobRun) string {
 		return "its plan has ended, so a rerun needs the start of a node"
 	case run.Abandoned: // A node that hangs starts nothing.
 		return "it needs another node, or a restart of the one that hangs"
-	case j.Rerunnable != nil && j.Rerunnable.Tick.Equal(run.Tick):
-		return "a node starts it within about half a minute"
 	}
-	return "a node starts it after the job's next run, within an hour, or at once if you restart one"
+	return "a node starts it within seconds, if no tick is due or running"
 }
 
 // RerunWarning says why the rerun of a rerunnable tick may overlap an earlier run, or returns "".

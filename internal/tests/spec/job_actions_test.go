@@ -120,9 +120,9 @@ func TestHealthyJobDoesNotPoll(t *testing.T) {
 		f.until("1s")
 		standby := f.start(pawl.ScheduleOptions{}, succeed)
 		f.until("1m")
-		before := standby.Calls("Result")
+		before := standby.reads.Load()
 		f.until("59m")
-		if reads := standby.Calls("Result") - before; reads > 6 {
+		if reads := standby.reads.Load() - before; reads > 6 {
 			t.Errorf("%d reads in an idle hour", reads)
 		}
 		want(t, "listings", standby.Calls("ListResults"), 0)

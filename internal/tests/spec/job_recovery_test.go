@@ -293,10 +293,10 @@ func TestOlderSkippedTickIsNotPolled(t *testing.T) {
 					f.resume()
 				}
 				f.until("53h") // The last tick has succeeded.
-				before := n.Calls("Result")
+				before := n.reads.Load()
 				f.until("74h")
-				if n.Calls("Result")-before > 60 {
-					t.Error("reads in 21 idle hours:", n.Calls("Result")-before)
+				if n.reads.Load()-before > 60 {
+					t.Error("reads in 21 idle hours:", n.reads.Load()-before)
 				}
 			})
 		})

@@ -290,18 +290,17 @@ func TestHistoryOfManyFailuresIsBounded(t *testing.T) {
 	})
 }
 
-// A node reads one entry every 20 s while the latest tick has failed.
-func TestPollsAfterAFailureEnd(t *testing.T) {
+func TestFailedJobDoesNotPoll(t *testing.T) {
 	withFleet(t, func(t *testing.T, f *fleet) {
 		fn, _ := inTurn(failJob, succeed)
 		n := f.startOn(nil, fn)
 		f.until("1h1m")
-		if reads := n.Calls("Result"); reads > 180+20 {
+		if reads := n.reads.Load(); reads > 20 {
 			t.Errorf("%d reads in the hour of the failure", reads)
 		}
-		before := n.Calls("Result")
+		before := n.reads.Load()
 		f.until("1h59m")
-		if reads := n.Calls("Result") - before; reads > 6 {
+		if reads := n.reads.Load() - before; reads > 6 {
 			t.Errorf("%d reads in an idle hour", reads)
 		}
 	})
@@ -468,7 +467,7 @@ func TestEndedPlanReturnsAfterAFailedRerun(t *testing.T) {
 		select {
 		case <-n.done:
 		default:
-			t.Errorf("Run has not returned after two days and %d reads", n.Calls("Result"))
+			t.Errorf("Run has not returned after two days and %d reads", n.reads.Load())
 		}
 	})
 }
@@ -522,7 +521,9 @@ func TestDeletedJobLeavesNoRequest(t *testing.T) {
 		wantIs(t, f.rerun(0, 1), nil)
 		wantIs(t, f.observer.DeleteJob(t.Context(), "job"), nil)
 		for r, err := range f.backend.ListResults(t.Context(), jobname.EntryPrefix) {
-			t.Errorf("%q is left: %v", r.Name, err)
+			if r.Name != "@job-changes" { // All jobs share it.
+				t.Errorf("%q is left: %v", r.Name, err)
+			}
 		}
 	})
 }

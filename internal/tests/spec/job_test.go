@@ -42,6 +42,7 @@ type jobNode struct {
 
 	pauseErr atomic.Pointer[error] // fails each read of the pause
 	plan     pawl.Plan             // nil: a period of an hour
+	reads    atomic.Int64          // of the job's own entries and records
 }
 
 func (n *jobNode) beforeHistory(ctx context.Context) error {
@@ -52,6 +53,9 @@ func (n *jobNode) beforeHistory(ctx context.Context) error {
 }
 
 func (n *jobNode) Result(ctx context.Context, name string) (driver.Result, error) {
+	if name != "@job-changes" {
+		n.reads.Add(1)
+	}
 	if err := n.pauseErr.Load(); err != nil && strings.HasPrefix(name, "@job-pause:") {
 		return driver.Result{}, *err
 	}

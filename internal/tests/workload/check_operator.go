@@ -8,7 +8,7 @@ import (
 )
 
 // rerunLimit is the documented time within which a node starts a requested rerun.
-const rerunLimit = 30 * time.Second
+const rerunLimit = 15 * time.Second
 
 // requestOf returns the rerun that c has requested, if any.
 func (a *analysis) requestOf(c *Call) (_ claim, ok bool) {

@@ -1,0 +1,170 @@
+package slots
+
+import (
+	"context"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// fill acquires all slots of a new pool.
+func fill(t *testing.T) (*Pool, []*Slot) {
+	p := new(Pool)
+	held := make([]*Slot, minSize)
+	for i := range held {
+		held[i] = p.NewSlot(time.Hour)
+		if held[i].Acquire(t.Context(), Tick) {
+			t.Fatal("a free slot has had to wait")
+		}
+	}
+	return p, held
+}
+
+// enqueue adds n waiters that keep their slots.
+func enqueue(t *testing.T, p *Pool, step Step, n int) {
+	for range n {
+		go p.NewSlot(time.Hour).Acquire(t.Context(), step)
+	}
+	synctest.Wait()
+}
+
+func wantUsed(t *testing.T, p *Pool, when string, want int) {
+	t.Helper()
+	synctest.Wait()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.used != want {
+		t.Errorf("%s: %d slots are in use, want %d", when, p.used, want)
+	}
+}
+
+func TestQueuesTakeTurns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, held := fill(t)
+		served := make(chan string, 10)
+		for _, w := range []struct {
+			name   string
+			step   Step
+			period time.Duration
+		}{
+			{"poll", Poll, time.Hour}, {"tick1", Tick, time.Hour}, {"tick2", Tick, time.Hour}, {"tick3", Tick, time.Hour},
+			{"finish1", Finish, time.Hour}, {"finish2", Finish, time.Hour}, {"frequent", Tick, time.Second},
+		} {
+			go func() {
+				s := p.NewSlot(w.period)
+				s.Acquire(t.Context(), w.step)
+				served <- w.name
+				s.Release()
+			}()
+			synctest.Wait()
+		}
+
+		held[0].Release()
+		var order []string
+		for range 7 {
+			order = append(order, <-served)
+		}
+		if got, want := strings.Join(order, " "), "finish1 frequent finish2 tick1 poll tick2 tick3"; got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	})
+}
+
+func TestSizeFollowsTheResponses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, held := fill(t)
+		observe := func(n int, took time.Duration) {
+			for range n {
+				held[0].Observe(took, false)
+			}
+		}
+		observe(50, 100*time.Millisecond)
+		enqueue(t, p, Tick, 1000)
+		wantUsed(t, p, "after responses while nobody waited", minSize)
+
+		observe(10, 240*time.Millisecond)
+		wantUsed(t, p, "after fast responses", minSize+10)
+		observe(3, 260*time.Millisecond)
+		for _, s := range held[1:6] {
+			s.Release()
+		}
+		wantUsed(t, p, "after slow responses", minSize+7)
+		observe(1000, 100*time.Millisecond)
+		wantUsed(t, p, "after many fast responses", maxSize)
+
+		held[0].Observe(time.Millisecond, true)
+		held[0].Release()
+		wantUsed(t, p, "after a failure", maxSize-1)
+	})
+}
+
+func TestUnusedPoolForgetsItsFastestResponse(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, held := fill(t)
+		held[0].Observe(time.Millisecond, false)
+		for _, s := range held {
+			s.Release()
+		}
+		for _, s := range held {
+			s.Acquire(t.Context(), Tick)
+		}
+		enqueue(t, p, Tick, 1)
+		held[0].Observe(300*time.Millisecond, false)
+		wantUsed(t, p, "after a response of a farther backend", minSize+1)
+	})
+}
+
+func TestSlotStaysInUseAfterATimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, held := fill(t)
+		held[0].Observe(time.Millisecond, true)
+		held[1].Observe(2*time.Second, false)
+		held[2].Observe(2*time.Second, true)
+		for _, s := range held[:3] {
+			s.Release()
+		}
+		wantUsed(t, p, "at once", minSize-2)
+		time.Sleep(2 * Timeout)
+		wantUsed(t, p, "after the backoff", minSize-3)
+	})
+}
+
+func TestOnlyNodesWaitWhileTheBackendFails(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, held := fill(t)
+		for _, step := range []Step{Finish, Call, Tick, Poll} {
+			enqueue(t, p, step, 1)
+		}
+		held[0].Observe(time.Millisecond, true)
+		wantUsed(t, p, "after a failure", minSize+2)
+		enqueue(t, p, Call, 1)
+		wantUsed(t, p, "after another call", minSize+3)
+	})
+}
+
+func TestCancelledWaiterGetsNoSlot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, held := fill(t)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		s := p.NewSlot(time.Hour)
+		s.Acquire(ctx, Tick)
+		s.Release()
+		held[0].Release()
+		held[0].Release()
+		wantUsed(t, p, "after one release", minSize-1)
+	})
+}
+
+func TestEachStaysWithinThePool(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, held := fill(t)
+		begin := time.Now()
+		held[0].Each(t.Context(), 5, func(int) { time.Sleep(time.Second) })
+		if took := time.Since(begin); took != 5*time.Second {
+			t.Errorf("five calls with one free slot took %v", took)
+		}
+		wantUsed(t, p, "afterwards", minSize)
+	})
+}

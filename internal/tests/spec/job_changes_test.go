@@ -1,0 +1,241 @@
+package spec
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/pawl-lock/pawl"
+)
+
+// wantRerunWithin requests a rerun of a job's first tick, and checks when it starts.
+func (s *site) wantRerunWithin(job string, limit time.Duration) {
+	s.Helper()
+	wantIs(s, s.operator.RerunJob(s.ctx, job, s.epoch, 1), nil)
+	time.Sleep(limit)
+	want(s, "runs of "+job, len(s.starts(job, 0)), 2)
+}
+
+func TestRerunOfAnOlderTickStartsWithinSeconds(t *testing.T) {
+	withSite(t, func(s *site) {
+		for range 3 {
+			s.run(s.addServer(0), "job", 20, day, s.failingUntil(time.Hour))
+		}
+		for i := range 20 {
+			s.until(day + time.Duration(i+1)*(37*time.Minute+1300*time.Millisecond))
+			s.wantRerunWithin(fmt.Sprint("job", i), 11*time.Second)
+		}
+		s.wantRuns("job", 20, 0, 2)
+	})
+}
+
+func TestIdleClientReadsOneEntry(t *testing.T) {
+	for _, c := range []struct {
+		jobs   int
+		result error
+		paused bool
+	}{{jobs: 1}, {jobs: 10_000}, {jobs: 200, result: errNoPaper}, {jobs: 200, result: errNoPaper, paused: true}} {
+		withSite(t, func(s *site) {
+			p := s.addServer(0)
+			s.run(p, "job", c.jobs, day, failWith(c.result))
+			s.until(time.Second)
+			for i := 0; c.paused && i < c.jobs; i++ { // A rerun waits for the end of the pause.
+				wantIs(s, s.operator.RerunJob(s.ctx, fmt.Sprint("job", i), s.epoch, 1), nil)
+				wantIs(s, s.operator.PauseJob(s.ctx, fmt.Sprint("job", i), "", ""), nil)
+			}
+
+			s.until(16*time.Minute + time.Second) // The checks are at 5, 15 and 35 minutes.
+			before := p.requests.Load()
+			s.until(26*time.Minute + time.Second)
+			want(s, fmt.Sprintf("requests in ten minutes with %+v", c), p.requests.Load()-before, int64(60))
+		})
+	}
+}
+
+func TestOnlyTheJobOfARerunReadsItsEntries(t *testing.T) {
+	withSite(t, func(s *site) {
+		p := s.addServer(0)
+		s.run(p, "other", 10_000, day, nothing)
+		s.run(p, "job", 1, day, s.failingUntil(time.Minute))
+		s.until(time.Minute)
+		before := p.jobReads.Load()
+		s.wantRerunWithin("job0", time.Minute)
+		if reads := p.jobReads.Load() - before; reads > 15 {
+			t.Errorf("one rerun has caused %d reads", reads)
+		}
+	})
+}
+
+// Their reads and writes of the entry overlap, since their round trips differ.
+func TestConcurrentOperatorsLoseNoRequest(t *testing.T) {
+	withSite(t, func(s *site) {
+		const jobs = 64
+		s.run(s.addServer(0), "job", jobs, day, s.failingUntil(time.Minute))
+		s.until(time.Minute)
+
+		var operators sync.WaitGroup
+		for first := range 16 {
+			operator := s.addServer(0)
+			operator.roundTrip.Store(int64(time.Duration(10+first) * time.Millisecond))
+			for i := first; i < jobs; i += 16 {
+				operators.Go(func() { wantIs(s, operator.locks.RerunJob(s.ctx, fmt.Sprint("job", i), s.epoch, 1), nil) })
+			}
+		}
+		operators.Wait()
+		time.Sleep(11 * time.Second)
+		s.wantRuns("job", jobs, 0, 2)
+	})
+}
+
+func TestRequestsOfOneClientShareTheirWrites(t *testing.T) {
+	withSite(t, func(s *site) {
+		const jobs = 200
+		s.run(s.addServer(0), "job", jobs, day, s.failingUntil(time.Minute))
+		s.until(time.Minute)
+
+		operator := s.addServer(0)
+		operator.roundTrip.Store(int64(100 * time.Millisecond))
+		var calls sync.WaitGroup
+		for i := range jobs {
+			calls.Go(func() { wantIs(s, operator.locks.RerunJob(s.ctx, fmt.Sprint("job", i), s.epoch, 1), nil) })
+		}
+		calls.Wait()
+		if writes := operator.Calls("PutResult") - 2*jobs; writes > 3 {
+			t.Errorf("%d writes of the shared entry", writes)
+		}
+		time.Sleep(11 * time.Second)
+		s.wantRuns("job", jobs, 0, 2)
+	})
+}
+
+func TestActionWhoseNotificationFailsCanBeRepeated(t *testing.T) {
+	withSite(t, func(s *site) {
+		s.run(s.addServer(0), "job", 2, day, s.failingUntil(time.Minute))
+		s.until(time.Minute + time.Second)
+		wantIs(s, s.operator.RerunJob(s.ctx, "job1", s.epoch, 1), nil)
+		wantIs(s, s.operator.PauseJob(s.ctx, "job1", "", ""), nil)
+		s.until(2 * time.Minute)
+
+		operator := s.servers[0]
+		operator.setFault("@job-changes", func(ctx context.Context) error {
+			if operator.Calls("Try") > operator.Calls("Release") { // It has the mutex.
+				operator.setFault("", nil)
+				return errBroken
+			}
+			return nil
+		})
+		fault := operator.fault.Load()
+		err := s.operator.RerunJob(s.ctx, "job0", s.epoch, 1)
+		wantIs(s, err, pawl.ErrUnknown)
+		wantText(s, err, "repeat the call", errBroken.Error())
+		s.wantRerunWithin("job0", 11*time.Second)
+
+		operator.fault.Store(fault)
+		wantIs(s, s.operator.ResumeJob(s.ctx, "job1"), pawl.ErrUnknown)
+		wantIs(s, s.addServer(0).locks.ResumeJob(s.ctx, "job1"), pawl.ErrNotHeld)
+		time.Sleep(11 * time.Second)
+		s.wantRuns("job", 2, 0, 2)
+	})
+}
+
+// An operator of an earlier release does not write the entry either.
+func TestCheckFindsARequestThatTheEntryLacks(t *testing.T) {
+	withSite(t, func(s *site) {
+		s.run(s.addServer(0), "job", 1, day, s.failingUntil(time.Minute))
+		s.until(day + 5*time.Hour)
+		var log strings.Builder
+		s.servers[0].setFault("@job-changes", failWith(pawl.ErrDenied))
+		s.operator = s.operator.With(pawl.Options{Logger: slog.New(slog.NewTextHandler(&log, nil))})
+		s.wantRerunWithin("job0", time.Hour)
+		s.operator.Close()
+		wantText(s, fmt.Errorf("%s", &log), "allow this user the names that begin with @job-changes")
+	})
+}
+
+func TestJobsPollForThemselvesIfTheEntryIsDenied(t *testing.T) {
+	withSite(t, func(s *site) {
+		p := s.addServer(0)
+		for _, p := range s.servers {
+			p.setFault("@job-changes", failWith(pawl.ErrDenied))
+		}
+		s.run(p, "healthy", 100, day, nothing)
+		s.run(p, "job", 3, day, s.failingUntil(time.Minute))
+
+		s.until(2*time.Hour + 16*time.Minute) // The checks are at a quarter past each hour.
+		before := p.requests.Load()
+		s.until(2*time.Hour + 36*time.Minute)
+		want(s, "requests in 20 minutes", p.requests.Load()-before, int64(3*60+2))
+		s.wantRerunWithin("job0", 21*time.Second)
+
+		wantIs(s, s.operator.RerunJob(s.ctx, "job1", s.epoch, 1), nil)
+		wantIs(s, s.operator.PauseJob(s.ctx, "job1", "", ""), nil)
+		time.Sleep(time.Minute)
+		wantIs(s, s.operator.ResumeJob(s.ctx, "job1"), nil)
+		time.Sleep(21 * time.Second)
+		want(s, "runs after the pause", len(s.starts("job1", 0)), 2)
+
+		for _, p := range s.servers {
+			p.setFault("", nil)
+		}
+		s.until(2*time.Hour + 55*time.Minute)
+		before = p.jobReads.Load()
+		s.until(3*time.Hour + 5*time.Minute)
+		want(s, "reads of jobs after the privilege was granted", p.jobReads.Load()-before, int64(0))
+		s.wantRerunWithin("job2", 11*time.Second)
+	})
+}
+
+func TestJobFindsItsRequestWithoutAFirstCheckIfTheEntryIsDenied(t *testing.T) {
+	withSite(t, func(s *site) {
+		p := s.addServer(0)
+		p.setFault("@job-changes", failWith(pawl.ErrDenied))
+		s.run(p, "job", 1, day, s.failingUntil(time.Second))
+		s.until(time.Minute)
+		s.wantRerunWithin("job0", 21*time.Second)
+	})
+}
+
+func TestRequestDuringAnOutageOfTheNodeIsServedAfterIt(t *testing.T) {
+	withSite(t, func(s *site) {
+		p := s.addServer(0)
+		s.run(p, "job", 1, day, s.failingUntil(time.Minute))
+		s.run(p, "other", 100, day, nothing)
+		s.until(time.Minute)
+		before := p.jobReads.Load()
+		p.setFault("", failWith(errBroken))
+		wantIs(s, s.operator.RerunJob(s.ctx, "job0", s.epoch, 1), nil)
+		s.until(3 * time.Minute)
+		p.setFault("@job:", failWith(errBroken)) // The first poll of the job fails too.
+		s.until(3*time.Minute + 11*time.Second)
+		p.setFault("", nil)
+		s.until(3*time.Minute + 31*time.Second)
+		s.wantRuns("job", 1, 0, 2)
+		if reads := p.jobReads.Load() - before; reads > 25 {
+			t.Errorf("%d reads of jobs", reads)
+		}
+	})
+}
+
+func TestDamagedEntryOfChangesIsReplaced(t *testing.T) {
+	withSite(t, func(s *site) {
+		wantIs(s, s.backend.PutResult(s.ctx, "@job-changes", []byte("zzz"), day), nil)
+		s.run(s.addServer(0), "job", 1, day, s.failingUntil(time.Minute))
+		s.until(time.Minute)
+		s.wantRerunWithin("job0", 11*time.Second)
+	})
+}
+
+func TestClientWithoutJobsDoesNotPoll(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		n := f.startOn(nil, succeed)
+		f.until("1m")
+		n.shutDown()
+		before := n.Calls("Result")
+		f.until("10m")
+		want(t, "reads", n.Calls("Result"), before)
+	})
+}
