@@ -62,7 +62,7 @@ func (t *Turn) decide(ctx context.Context, c *due.Claim) (d due.Decision, held, 
 		if err := t.readForTick(ctx, c); err != nil {
 			return d, nil, err
 		}
-		if first := rules.Admit(time.Now(), *c); first.Action != due.Run {
+		if first := t.admission(*c); first.Action != due.Run {
 			return first, nil, nil
 		}
 	}
@@ -98,7 +98,19 @@ func (t *Turn) decide(ctx context.Context, c *due.Claim) (d due.Decision, held, 
 	}
 
 	c.RoundTrip = t.schedule.client.latency.roundTrip()
-	return rules.Admit(time.Now(), *c), nil, nil
+	return t.admission(*c), nil, nil
+}
+
+// admission is due.Rules.Admit, but delays a takeover after an outage.
+func (t *Turn) admission(c due.Claim) due.Decision {
+	d := t.schedule.rules.Admit(time.Now(), c)
+	if d.Action != due.Run {
+		return d
+	}
+	if at := t.schedule.client.takeoverTime(t.tickLease.Name(), c.LacksOutcome()); time.Now().Before(at) {
+		return due.Decision{Action: due.Wait, Tick: c.Tick, Until: at, Reason: due.Running}
+	}
+	return d
 }
 
 // blocked decides what follows if the job's mutex is held. Before a node skips its tick, it reads who the holder is.
@@ -117,13 +129,13 @@ func (t *Turn) blocked(ctx context.Context, c *due.Claim) due.Decision {
 // would take it for an earlier run, and might skip the tick.
 func (t *Turn) rollBack(d due.Decision) {
 	if d.Record {
-		t.end(byAbort, asSkipped(t.record))
+		t.end(asSkipped(t.record))
 		return
 	}
 	if t.mutexLease == nil {
 		t.schedule.client.awaitCleanup(context.Background(), t.schedule.name, mutexCleanupTimeout)
 	}
-	t.end(byAbort, nil)
+	t.end(nil)
 }
 
 // jobMutex returns the lock that keeps runs from overlapping. It never lingers, which would look like a run.
@@ -271,7 +283,7 @@ var errSuperseded = fmt.Errorf("the next tick is due (%w)", ErrHeld)
 func (s *Schedule) obtain(ctx context.Context, t *target, c due.Claim, ifBusy func() due.Decision) (*Lease, bool, error) {
 	sent := time.Now()
 	l, err := t.obtain(ctx, modeTry)
-	s.store().observe(ctx, sent, err)
+	s.client.observe(ctx, s.slot, sent, err)
 	busy := errors.Is(err, ErrHeld) && ctx.Err() == nil // The cause of ctx may match ErrHeld too.
 	var d due.Decision
 	if busy {

@@ -28,7 +28,9 @@ type TickError struct {
 	held     error        // the response of the job's mutex, or nil
 	changing bool         // another node is between a lock and the history, so a call in a moment may know more
 
-	behindRerun bool // the tick's own run is blocked by a rerun that an operator has requested
+	// The caller waits until then, whatever its own limit: behind a rerun that an operator has requested, or for a node that
+	// may have finished the tick during an outage. Otherwise it is zero.
+	waitUntil time.Time
 }
 
 // These are the values of [TickError.Reason]. Each is the word after its prefix in lower case, such as "succeeded". Only
@@ -126,10 +128,14 @@ func (s *Schedule) refusal(c due.Claim, d due.Decision, held error) *TickError {
 		e.Reason = TickPaused
 	case due.TooOld, due.Missed:
 		e.Reason = TickSkipped
+	case due.Running:
+		e.Reason, e.waitUntil = TickRunning, d.Until
 	}
 	if held != nil && c.History != nil {
 		e.Run = jobRunOf(c.History.Running)
-		e.behindRerun = e.Run != nil && e.Run.RerunRequested
+		if e.Run != nil && e.Run.RerunRequested { // A rerun displaces no tick.
+			e.waitUntil = d.Until
+		}
 	}
 	return e
 }

@@ -9,12 +9,15 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/client/due"
+	"github.com/pawl-lock/pawl/internal/client/history"
 	"github.com/pawl-lock/pawl/internal/client/holdsonly"
 	"github.com/pawl-lock/pawl/internal/client/jobname"
 	"github.com/pawl-lock/pawl/internal/client/plan"
+	"github.com/pawl-lock/pawl/internal/client/slots"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 )
 
-// This file encodes and reads the record of a tick, which is the result of its Once.
+// This file encodes, reads and writes the record of a tick, which is the result of its Once.
 
 // tickResult is the result that is recorded for a tick, given the next one.
 func tickResult(next time.Time) []byte { return []byte(`"` + plan.Format(next) + `"`) }
@@ -85,4 +88,40 @@ func (s *Schedule) lookUpHold(ctx context.Context, t *target) (result []byte, fo
 		return nil, false, s.store().readError(ctx, err)
 	}
 	return nil, len(info.Holders) > 0, nil
+}
+
+// recordTick records the tick, and leaves the job's mutex as it is. If that fails, it goes on in the background, and then
+// also stores run, which may be nil.
+func (t *Turn) recordTick(run *history.Run) error {
+	if t.abandoned {
+		return t.recordErr
+	}
+	err := t.tickLease.end(byAbort, t.record)
+	if driverkit.IsAny(err, ErrLost, ErrUnknown) && !errors.Is(err, ErrClosed) {
+		t.recordedLate = t.recordLate(run)
+	}
+	return err
+}
+
+// recordLate keeps trying to record the tick, and meanwhile to store run in the history. Either keeps other nodes from
+// repeating it.
+func (t *Turn) recordLate(run *history.Run) <-chan error {
+	s, claim := *t.schedule, t.schedule.once(t.tickLease.Name())
+	claim.kind = t.tickLease.hold.Kind
+	rec := &recorder{schedule: &s}
+	if run != nil {
+		rec.unstored = &history.End{Run: *run}
+	}
+
+	return s.client.recordLate(t.record.keep, func(ctx context.Context, keep time.Duration, slot *slots.Slot) error {
+		s.slot = slot
+		sent := time.Now()
+		_, err := claim.recordIfFree(ctx, t.record.keptFor(keep))
+		s.client.observe(ctx, slot, sent, err)
+		if rec.unstored != nil {
+			rec.unstored.Recorded = err == nil
+			rec.change(ctx, time.Time{}, nil, func(*history.History) {})
+		}
+		return err
+	})
 }

@@ -21,8 +21,9 @@ import (
 // This file has Schedule.RunTick, for a process that another scheduler starts for one tick.
 
 const (
-	maxTickPoll = 1500 * time.Millisecond      // between two tries of RunTick, on average
-	changeTime  = historyTimeout + time.Second // how long it waits for a TickError that is changing
+	maxTickPoll   = 1500 * time.Millisecond      // between two tries of RunTick, on average
+	changeTime    = historyTimeout + time.Second // how long it waits for a TickError that is changing
+	maxLateRecord = time.Minute                  // how long it waits for a backend that fails, to record its run
 )
 
 // RunTick is [Schedule.Run] for one tick of the plan, in a process that another scheduler starts, such as cron. It calls
@@ -33,14 +34,16 @@ const (
 // It waits at most for wait while the tick runs elsewhere, the job's mutex is held, or the backend fails. A call that has
 // waited for a run does not retry its failure. Even without a wait, it may take 4 s to learn about a run that is just
 // starting or ending. A blocked tick is left to a later call, unless SkipMissed is set. Behind a rerun that an operator
-// has requested, it waits until the next tick. It also waits for a Redis that grants nothing after a restart.
+// has requested, it waits until the next tick. It also waits for a Redis that grants nothing after a restart, and after
+// an outage it leaves a node that may have finished the tick 10 s to record that.
 //
 // If the next tick becomes due during that wait, the tick is skipped, unless the call takes over a run that has begun. If
 // the next tick was already due when RunTick was called, the tick still runs, unless it is so old that its record may
 // have expired under this plan or an earlier one.
 //
 // After a run it returns the error or the panic of fn, joined with [ErrLost] if a lock was lost, and with [ErrUnknown] if
-// the outcome may not be stored. A backend without a history returns [errors.ErrUnsupported].
+// the outcome may not be stored. While the backend fails, it keeps trying to record the run for a minute, or until ctx ends,
+// and then leaves that to its client. A backend without a history returns [errors.ErrUnsupported].
 func (s *Schedule) RunTick(ctx context.Context, tick time.Time, wait time.Duration, fn func(context.Context) error) error {
 	s, err := s.resolve(history.ByRunTick, tick.Location(), fn)
 	switch {
@@ -51,6 +54,9 @@ func (s *Schedule) RunTick(ctx context.Context, tick time.Time, wait time.Durati
 	}
 
 	process := plan.CallOf(ctx, time.Now())
+	if process.SawOutage {
+		s.client.doubtfulRuns.onFailure("")
+	}
 	s.slot.Acquire(ctx, slots.Call)
 	defer s.slot.Release()
 	if err := s.checkTick(ctx, tick); err != nil {
@@ -75,7 +81,7 @@ func (s *Schedule) RunTick(ctx context.Context, tick time.Time, wait time.Durati
 
 		run, end := turn.execute(ctx, call.recorder, fn)
 		if run.called {
-			return call.result(run, end)
+			return call.result(ctx, turn, run, end)
 		}
 
 		// If the turn has only recorded that the tick has failed, a retry or a rerun may be due now.
@@ -113,15 +119,32 @@ type tickCall struct {
 }
 
 // result returns the error of a call whose function was called. end is the error of ending its turn.
-func (c *tickCall) result(run *turnRun, end error) error {
+func (c *tickCall) result(ctx context.Context, turn *Turn, run *turnRun, end error) error {
+	if turn.recordedLate != nil && awaitRecord(ctx, turn.recordedLate) {
+		c.recorder.end(ctx, turn, history.End{Run: run.Run, Recorded: true})
+		if !errors.Is(end, ErrLost) {
+			end = nil
+		}
+	}
 	if end == nil && c.recorder.unstored != nil {
-		end = fmt.Errorf("pawl: job %q: the run has ended, but its history could not be stored (%w)",
-			c.schedule.name, ErrUnknown)
+		end = fmt.Errorf("pawl: job %q: %w: %v (%w)", c.schedule.name, plan.ErrOutcomeNotStored,
+			cmp.Or(c.recorder.failure, ErrClosed), ErrUnknown)
 	}
 	if end == nil || errors.Is(run.failure, ErrLost) {
 		return run.failure
 	}
 	return join(run.failure, end)
+}
+
+// awaitRecord reports whether a late record succeeds in time. The process may exit when RunTick has returned.
+func awaitRecord(ctx context.Context, recorded <-chan error) bool {
+	select {
+	case err := <-recorded:
+		return err == nil
+	case <-time.After(maxLateRecord):
+	case <-ctx.Done():
+	}
+	return false
 }
 
 // await tries until it has a turn or a lasting reason why not. It holds nothing between two tries, or other calls would
@@ -148,6 +171,10 @@ func (c *tickCall) await(ctx context.Context) (*Turn, error) {
 			c.sawRun = true
 		}
 
+		if previous.Reason == TickRunning && errors.Is(err, ErrUnavailable) { // That run may have no history.
+			c.schedule.client.doubtfulRuns.onFailure(jobname.OfClaim(c.schedule.name, c.claim.Tick, 0))
+		}
+
 		var left time.Duration
 		if refusal.Reason == TickRunning || refusal.decision.Action == due.Wait || errors.Is(err, ErrUnavailable) {
 			left = time.Until(c.giveUp)
@@ -155,9 +182,7 @@ func (c *tickCall) await(ctx context.Context) (*Turn, error) {
 		if e, ok := errors.AsType[*driverkit.HoldBackError](err); ok && !endsBefore(ctx, e.Until) {
 			left = max(left, e.Until.Until(), minBackoff)
 		}
-		if refusal.behindRerun { // It displaces no tick.
-			left = max(left, time.Until(refusal.decision.Until))
-		}
+		left = max(left, time.Until(refusal.waitUntil))
 		if refusal.changing {
 			changingSince = cmp.Or(changingSince, time.Now())
 			left = max(left, changeTime-time.Since(changingSince))
@@ -230,7 +255,7 @@ func (c *tickCall) tryAgain(ctx context.Context, tooOld *TickError) (*Turn, erro
 	}
 
 	turn, err := c.schedule.admit(ctx, c.recorder, due.Claim{Tick: d.Tick, Rerun: d.Rerun})
-	if refusal, ok := err.(*TickError); ok && refusal.held != nil {
+	if refusal, ok := err.(*TickError); ok && refusal.decision.Reason != due.NotDue {
 		refusal.Run = jobRunOf(entries.History.Running)
 		return nil, refusal
 	}

@@ -23,12 +23,12 @@ var errNoHistory = fmt.Errorf("this backend keeps no history of jobs: %w", error
 // jobStore has the entries of one job. Its methods take their full names. On a backend without a history they
 // all return errors.ErrUnsupported.
 type jobStore struct {
-	driver driver.Driver
+	client *core
 	name   string
 	slot   *slots.Slot // of the node or call that uses it; nil for an operator
 }
 
-func (c *Client) jobStore(name string) jobStore { return jobStore{driver: c.driver, name: name} }
+func (c *Client) jobStore(name string) jobStore { return jobStore{client: c.core, name: name} }
 
 // openJob is jobStore for a name that has not been checked.
 func (c *Client) openJob(name string) (jobStore, error) {
@@ -46,21 +46,26 @@ func (s jobStore) requestName(tick time.Time) string {
 
 // result returns the stored result with the given name, or ErrNotHeld.
 func (s jobStore) result(ctx context.Context, name string) (driver.Result, error) {
-	results, ok := s.driver.(driver.ResultStore)
+	results, ok := s.client.driver.(driver.ResultStore)
 	if !ok {
 		return driver.Result{}, errNoHistory
 	}
 	sent := time.Now()
 	r, err := results.Result(withoutCause(ctx), name)
-	s.observe(ctx, sent, err)
+	s.client.observe(ctx, s.slot, sent, err)
 	return r, err
 }
 
-// observe reports the result of a request to the job's slot. A request that its caller has soon ended says nothing.
-func (s jobStore) observe(ctx context.Context, sent time.Time, err error) {
-	took := time.Since(sent)
-	if ctx.Err() == nil || took >= slots.Timeout {
-		s.slot.Observe(took, resultOf(err).failed() && !errors.Is(err, ErrNotHeld))
+// observe reports the result of a job's request to its slot, which may be nil, and notes a failure. A request that its
+// caller has soon ended says nothing.
+func (c *core) observe(ctx context.Context, slot *slots.Slot, sent time.Time, err error) {
+	took, failed := time.Since(sent), resultOf(err).failed() && !errors.Is(err, ErrNotHeld)
+	if ctx.Err() != nil && took < slots.Timeout {
+		return
+	}
+	slot.Observe(took, failed)
+	if failed {
+		c.doubtfulRuns.onFailure("")
 	}
 }
 
@@ -75,7 +80,7 @@ func (s jobStore) read(ctx context.Context, name string) ([]byte, error) {
 
 // write stores an entry for keep, unless the backend has a higher version.
 func (s jobStore) write(ctx context.Context, name string, version int64, entry any, keep time.Duration) error {
-	results, ok := s.driver.(driver.ResultStore)
+	results, ok := s.client.driver.(driver.ResultStore)
 	if !ok {
 		return errNoHistory
 	}
@@ -85,7 +90,7 @@ func (s jobStore) write(ctx context.Context, name string, version int64, entry a
 	}
 	sent := time.Now()
 	err = results.PutResult(withoutCause(ctx), name, value, ceilMillis(keep))
-	s.observe(ctx, sent, err)
+	s.client.observe(ctx, s.slot, sent, err)
 	return afterWrite(err)
 }
 
@@ -96,7 +101,7 @@ func (s jobStore) remove(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	err = afterWrite(s.driver.(driver.ResultStore).DeleteResult(withoutCause(ctx), r))
+	err = afterWrite(s.client.driver.(driver.ResultStore).DeleteResult(withoutCause(ctx), r))
 	if !errors.Is(err, ErrNotHeld) {
 		return err
 	}
@@ -137,7 +142,7 @@ func (s jobStore) current(ctx context.Context, h history.History) (history.Histo
 
 // checkRunning ends the run in progress unless its hold on the job's mutex exists. A node that dies cannot say so.
 func (s jobStore) checkRunning(ctx context.Context, h history.History) (history.History, error) {
-	inspector, ok := s.driver.(driver.Inspector)
+	inspector, ok := s.client.driver.(driver.Inspector)
 	if h.Running == nil || !ok {
 		return h, nil
 	}

@@ -17,8 +17,8 @@ import (
 
 // Try acquires a tick without waiting, for callers that have their own scheduler. [ErrHeld] means that there is nothing
 // to do: some node is running the tick or has run it, or an earlier run is under way. As a [*TickError] it means that
-// the job is paused, or that the tick is so old that its record may have expired. [ErrUnavailable] means that the
-// backend did not decide. ctx bounds the call. After a success the caller must call End.
+// the job is paused, that the tick is so old that its record may have expired, or that a node may have finished it during
+// an outage that has just ended. [ErrUnavailable] means that the backend did not decide. ctx bounds the call. After a success the caller must call End.
 //
 // A tick that an earlier run blocks is left to a later call, unless SkipMissed is set. Unlike [Schedule.RunTick], Try
 // starts no retry or rerun, does not limit the attempts, and needs no history.

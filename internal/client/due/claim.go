@@ -162,6 +162,19 @@ func (c Claim) hasBegun() bool {
 	return s.HasBegun() || c.History.Starts(history.Run{Tick: c.Tick}) > 0
 }
 
+// LacksOutcome reports whether the history shows a run of the tick whose node has not reported its end.
+func (c Claim) LacksOutcome() bool {
+	h := c.History
+	if c.Entries != nil {
+		h = &c.Entries.History
+	}
+	if h == nil {
+		return false
+	}
+	s := h.Status(c.Tick, c.Tick)
+	return s.Outcome == history.Running || s.Outcome == history.Died && !s.Final
+}
+
 // Blocked decides whether and how long the caller waits if the job's mutex is held. One that does not queue releases
 // the tick meanwhile.
 func (r Rules) Blocked(c Claim) Decision {

@@ -26,6 +26,8 @@ type Call struct {
 	Time   time.Time // when it began. Its wait for the backend counts as part of the wait of RunTick
 	Origin Origin
 
+	SawOutage bool // that wait was for a backend that failed
+
 	// AnyRerun lets a call whose tick was run or skipped start the requested rerun of another tick. A function of a Go
 	// program may use the tick that it has passed, and so must not be called for another.
 	AnyRerun bool
@@ -42,6 +44,9 @@ const maxCallSpread = 30 * time.Second
 
 // ErrOtherCommand is the error of a call whose tick was used by another line with the same job's name.
 var ErrOtherCommand = errors.New("this machine has just begun that tick with another command")
+
+// ErrOutcomeNotStored is the error of a call whose tick does not run again, although the history lacks the end of its run.
+var ErrOutcomeNotStored = errors.New("the tick is recorded and does not run again, but its outcome could not be stored")
 
 // IsOtherLine reports whether a run with the given origin and start is from another line of the crontab that has made c.
 // Machines may have different commands for one job, and a later call may be one by hand.

@@ -25,9 +25,10 @@ const (
 	// A request is slow if it takes this much longer than the fastest one since the pool was last unused.
 	maxQueueing = 150 * time.Millisecond
 
-	// Timeout is how long a request must have taken for its failure to count as a timeout. The slot of its step then stays
-	// in use for about as long again.
-	Timeout = time.Second
+	// Timeout is how long a request must have taken for its failure to count as a timeout. That includes a TryLock that
+	// has retried for all of its time. The slot of its step then stays in use for about backoff.
+	Timeout = 500 * time.Millisecond
+	backoff = time.Second
 )
 
 // Step is what a job needs its slot for.
@@ -113,7 +114,7 @@ func (s *Slot) Release() {
 	p.mu.Unlock()
 
 	if timedOut {
-		time.AfterFunc(task.Jitter(Timeout), func() { p.free(held) })
+		time.AfterFunc(task.Jitter(backoff), func() { p.free(held) })
 	} else {
 		p.free(held)
 	}

@@ -125,7 +125,7 @@ func TestSlotStaysInUseAfterATimeout(t *testing.T) {
 			s.Release()
 		}
 		wantUsed(t, p, "at once", minSize-2)
-		time.Sleep(2 * Timeout)
+		time.Sleep(2 * backoff)
 		wantUsed(t, p, "after the backoff", minSize-3)
 	})
 }
