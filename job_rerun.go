@@ -126,7 +126,7 @@ func refuseRerun(e *history.Entries, request history.Request, now time.Time) str
 		return fmt.Sprintf("attempt %d of the tick %s is running", last.Attempt, tick)
 	case request.Tick.After(now):
 		return fmt.Sprintf("the tick %s is not due yet", tick)
-	case now.Sub(request.Tick) >= h.Keep(request.Tick), last.Attempt > 0 && last.Outcome != history.Succeeded:
+	case now.Sub(request.Tick) >= h.Keep(nil, request.Tick), last.Attempt > 0 && last.Outcome != history.Succeeded:
 		return fmt.Sprintf("the tick %s is too old: a job remembers a tick for %d further ticks and an hour", tick,
 			history.RememberedTicks)
 	case last.Outcome == history.Succeeded:
@@ -156,7 +156,7 @@ func (s jobStore) allowRerun(ctx context.Context, tick time.Time) error {
 			return err
 		}
 		h.Remember(nil, time.Now())
-		if h.Version == 0 || h.Caller == history.ByTry || time.Since(tick) >= h.Keep(tick) {
+		if h.Version == 0 || h.Caller == history.ByTry || time.Since(tick) >= h.Keep(nil, tick) {
 			return nil
 		}
 		attempts := 1

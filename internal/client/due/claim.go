@@ -50,9 +50,6 @@ const (
 	maxFirstTry = time.Second
 )
 
-// shortestKeep is less than the lifetime of a record under any plan.
-const shortestKeep = maxSkewTicks * time.Millisecond
-
 // Queues reports whether the node waits in the backend's queue if the tick or the job's mutex is held.
 func (r Rules) Queues(c Claim) bool { return r.Caller == history.ByRun && !c.IsPast() }
 
@@ -64,7 +61,7 @@ func (r Rules) NeedsToAdmit(now time.Time, c Claim) Evidence {
 		return History
 	case r.Caller == history.ByRunTick && r.superseded(now, c): // Only the history shows a takeover.
 		return History
-	case age > shortestKeep, c.Inherited, r.Caller != history.ByRun:
+	case age > history.ShortestKeep, c.Inherited, r.Caller != history.ByRun:
 		return HistoryIfAtHand
 	}
 	return Nothing

@@ -4,10 +4,72 @@ import (
 	"cmp"
 	"slices"
 	"time"
+
+	"github.com/pawl-lock/pawl/internal/client/plan"
 )
 
-// This file remembers how long the records of ticks last. That depends on the plan under which a tick was started, so
-// a node cannot compute it after the plan has changed.
+// This file says for how long a job remembers a tick, in its record and in the history. That depends on the plan under
+// which the tick was started, which a node cannot know after an edit. So the history stores it.
+
+const (
+	// RememberedTicks is for how many further ticks, and plan.MaxClockSkew, a job remembers a tick.
+	RememberedTicks = 30
+
+	// LastTickRetention is for how long a job remembers the last tick of its plan.
+	LastTickRetention = 30 * 24 * time.Hour
+
+	// ShortestKeep is less than Keep under any plan.
+	ShortestKeep = maxSkewTicks * time.Millisecond
+
+	maxSkewTicks = 3600                       // plan.MaxClockSkew counts for at most this many ticks in Keep
+	maxSpan      = 100 * 365 * 24 * time.Hour // keeps sums of durations from overflowing
+)
+
+// Keep returns for how long after tick a job with the plan p remembers it. For an hourly job without a jitter that is
+// 30 + 1 hours, and for one that runs every 100 ms it is 3 + 360 s.
+func Keep(p plan.Plan, caller Caller, jitter time.Duration, tick time.Time) time.Duration {
+	const skew = plan.MaxClockSkew
+	jitter = min(jitter, maxSpan) // A node may come that late.
+	last := tick
+	for range RememberedTicks {
+		next := p.Next(last)
+		switch {
+		case next.After(last):
+			last = next
+		case last.Equal(tick) && caller != ByTry:
+			return LastTickRetention + skew + jitter
+		default:
+			return min(last.Sub(tick), maxSpan) + skew + jitter
+		}
+	}
+	span := min(last.Sub(tick), maxSpan)
+	return span + min(skew, min(span, skew)*(maxSkewTicks/RememberedTicks)) + jitter
+}
+
+// Keep returns for how long after tick the job remembers it: under the plan p, or under the one that has run it. A caller
+// that has no plan passes nil. The ticks then count as being as far apart as those of h.Period.
+func (h *History) Keep(p plan.Plan, tick time.Time) time.Duration {
+	if p == nil {
+		p = stride{h.Period}
+	}
+	keep := Keep(p, h.Caller, h.Jitter, tick)
+	for _, l := range h.Records {
+		if l.Has(tick) {
+			keep = max(keep, l.Keep)
+		}
+	}
+	return keep
+}
+
+// stride is a plan that repeats the length of one period. It has no ticks if that is unknown.
+type stride struct{ period Period }
+
+func (s stride) Next(t time.Time) time.Time {
+	if s.period.Tick.IsZero() || s.period.Next.IsZero() {
+		return time.Time{}
+	}
+	return t.Add(s.period.Next.Sub(s.period.Tick))
+}
 
 // Lifetime says that ticks from First to Last were started whose records last for Keep after the tick.
 type Lifetime struct {

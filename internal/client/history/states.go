@@ -9,12 +9,6 @@ import (
 
 // This file remembers how ticks have ended, for longer than the list of runs does.
 
-// RememberedTicks is for how many further ticks, and plan.MaxClockSkew, a job remembers a tick.
-const RememberedTicks = 30
-
-// LastTickRetention is for how long a job remembers the last tick of its plan.
-const LastTickRetention = 30 * 24 * time.Hour
-
 // maxStates bounds the size of a history. A job that runs every minute remembers 90 ticks.
 const maxStates = 100
 
@@ -80,7 +74,9 @@ func (h *History) Remember(p plan.Plan, now time.Time) {
 	}
 
 	for i, s := range h.States {
-		h.States[i].Keep = max(s.Keep, h.Keep(s.Tick))
+		if s.Keep == 0 {
+			h.States[i].Keep = h.Keep(p, s.Tick)
+		}
 	}
 	h.States = slices.DeleteFunc(h.States, func(s State) bool {
 		wrongClock := isFarAhead(s.Tick, now) && s.Outcome != string(Edited)
@@ -128,27 +124,6 @@ func (h *History) lastAttempts() []Run {
 	return last
 }
 
-// Keep returns for how long after tick the job remembers it: under its present plan, or under the one that has run it.
-func (h *History) Keep(tick time.Time) time.Duration {
-	const century = 100 * 365 * 24 * time.Hour
-	span := LastTickRetention
-	if ticks := h.pendingTicks(); len(ticks) > RememberedTicks {
-		span = ticks[RememberedTicks].Sub(ticks[0])
-	} else if len(h.Gaps) == 0 && !h.Period.Tick.IsZero() && !h.Period.Next.IsZero() {
-		span = min(h.Period.Next.Sub(h.Period.Tick), century/RememberedTicks) * RememberedTicks
-	} else if !h.Period.Next.IsZero() {
-		span += max(h.Period.Next.Sub(tick), 0)
-	}
-
-	keep := min(span, century) + plan.MaxClockSkew + min(h.Jitter, century)
-	for _, l := range h.Records {
-		if l.Has(tick) {
-			keep = max(keep, l.Keep)
-		}
-	}
-	return keep
-}
-
 // TickBeforeJob returns the latest tick of a job that is too new to have run or skipped any, or the zero time.
 func (h *History) TickBeforeJob() time.Time {
 	if h.Running != nil || h.Last != nil || len(h.Skips) > 0 || h.awaits(h.Period.Tick) || h.States.find(h.Period.Tick) != nil {
@@ -160,7 +135,7 @@ func (h *History) TickBeforeJob() time.Time {
 // AllowRerun lets an operator rerun a tick that has no record: the TickBeforeJob, or one that has succeeded. It reports
 // whether that has changed h. attempts counts only if h does not know the tick.
 func (h *History) AllowRerun(tick time.Time, attempts int) bool {
-	state := State{Tick: tick.UTC(), Keep: h.Keep(tick), Attempt: attempts, Outcome: Succeeded, Deleted: true}
+	state := State{Tick: tick.UTC(), Keep: h.Keep(nil, tick), Attempt: attempts, Outcome: Succeeded, Deleted: true}
 	switch last, _ := h.lastAttempt(tick); {
 	case tick.Equal(h.TickBeforeJob()):
 		state = State{Tick: state.Tick, Keep: state.Keep, Outcome: string(BeforeJob)}

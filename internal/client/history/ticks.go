@@ -99,6 +99,10 @@ func (h *History) replacePlan(p plan.Plan, now time.Time) {
 	h.States = slices.DeleteFunc(h.States, func(s State) bool { // An earlier edit may have dropped a tick of p.
 		return s.Outcome == string(Edited) && s.Tick.After(now) && plan.Has(p, s.Tick)
 	})
+	for i, s := range h.States {
+		h.States[i].Keep = max(s.Keep, h.Keep(p, s.Tick))
+	}
+
 	dropped, next := earlier.Next(now), p.Next(now)
 	if !dropped.IsZero() && (next.IsZero() || dropped.Before(next)) {
 		h.States = h.States.with(State{Tick: dropped, Outcome: string(Edited)})
