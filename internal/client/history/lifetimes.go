@@ -50,7 +50,7 @@ func Keep(p plan.Plan, caller Caller, jitter time.Duration, tick time.Time) time
 // that has no plan passes nil. The ticks then count as being as far apart as those of h.Period.
 func (h *History) Keep(p plan.Plan, tick time.Time) time.Duration {
 	if p == nil {
-		p = stride{h.Period}
+		p = stride(h.Period.length())
 	}
 	keep := Keep(p, h.Caller, h.Jitter, tick)
 	for _, l := range h.Records {
@@ -61,15 +61,10 @@ func (h *History) Keep(p plan.Plan, tick time.Time) time.Duration {
 	return keep
 }
 
-// stride is a plan that repeats the length of one period. It has no ticks if that is unknown.
-type stride struct{ period Period }
+// stride is a plan whose next tick follows any time by the same duration. If that is 0, it has ended.
+type stride time.Duration
 
-func (s stride) Next(t time.Time) time.Time {
-	if s.period.Tick.IsZero() || s.period.Next.IsZero() {
-		return time.Time{}
-	}
-	return t.Add(s.period.Next.Sub(s.period.Tick))
-}
+func (s stride) Next(t time.Time) time.Time { return t.Add(time.Duration(s)) }
 
 // Lifetime says that ticks from First to Last were started whose records last for Keep after the tick.
 type Lifetime struct {

@@ -1,6 +1,7 @@
 package history
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -17,6 +18,14 @@ type Period struct {
 
 // IsZero reports whether the period is unknown.
 func (p Period) IsZero() bool { return p.Tick.IsZero() && p.Next.IsZero() }
+
+// length returns the time between the two ticks, or 0 if either is missing.
+func (p Period) length() time.Duration {
+	if p.Tick.IsZero() || p.Next.IsZero() {
+		return 0
+	}
+	return p.Next.Sub(p.Tick)
+}
 
 // Skip is a series of consecutive ticks that were not run.
 type Skip struct {
@@ -83,8 +92,8 @@ func (h *History) Follow(p plan.Plan, now time.Time) {
 }
 
 // replacePlan accounts for the pending ticks of the last writer's plan, which p replaces. Those that have passed were
-// skipped. The next one is dropped if p has no tick until then. The ticks of p until now were never due, unless both
-// plans have the latest.
+// skipped. The next one is dropped if the edit leaves a gap. The ticks of p until now were never due, unless both plans
+// have the latest.
 func (h *History) replacePlan(p plan.Plan, now time.Time) {
 	earlier := h.pendingTicks()
 	latest := plan.Last(p, now).UTC()
@@ -103,10 +112,28 @@ func (h *History) replacePlan(p plan.Plan, now time.Time) {
 		h.States[i].Keep = max(s.Keep, h.Keep(p, s.Tick))
 	}
 
-	dropped, next := earlier.Next(now), p.Next(now)
-	if !dropped.IsZero() && (next.IsZero() || dropped.Before(next)) {
-		h.States = h.States.with(State{Tick: dropped, Outcome: string(Edited)})
+	old := Period{cmp.Or(plan.Last(earlier, now), h.Period.Tick), earlier.Next(now)}
+	if !old.Next.IsZero() && leavesGap(old, Period{latest, p.Next(now)}) {
+		h.States = h.States.with(State{Tick: old.Next, Outcome: string(Edited)})
 	}
+}
+
+// leavesGap reports whether an edit drops the next tick of the old plan, and does not merely move it. old and edited are the
+// periods of the two plans at the time of the edit. It does if the time from the old plan's last tick to the edited plan's
+// first exceeds one and a half periods of the slower plan.
+//
+// For a daily job that is 36 hours. A move from 03:00 to 04:00 leaves 25. A move from 04:00 to 03:00, at 03:30, leaves 47.
+func leavesGap(old, edited Period) bool {
+	switch {
+	case edited.Next.IsZero():
+		return true
+	case !old.Next.Before(edited.Next):
+		return false
+	case old.Tick.IsZero(): // The dropped tick was the first, and may have been the only one.
+		return true
+	}
+	slower := max(old.length(), edited.length())
+	return edited.Next.Sub(old.Tick)-slower > slower/2
 }
 
 // tickList is a plan with the listed ticks, in their order.

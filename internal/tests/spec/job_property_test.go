@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/internal/client/plan"
 )
 
 // TestEveryTickEnds combines deployments, edits of the plan and its zone, pauses, deaths, downtimes, outages and reruns at
@@ -165,7 +166,9 @@ func (s *tickScenario) deploy(p pawl.Plan) {
 		s.stopNode()
 	}
 	s.pass(0)
-	if dropped := s.plan.Next(time.Now()); dropped.Before(p.Next(time.Now())) {
+	now := time.Now()
+	last, dropped, first := plan.Last(s.plan, now), s.plan.Next(now), p.Next(now)
+	if slower := max(dropped.Sub(last), first.Sub(plan.Last(p, now))); dropped.Before(first) && first.Sub(last) > slower*3/2 {
 		s.mu.Lock()
 		s.owed[dropped.UTC()] = true
 		s.mu.Unlock()

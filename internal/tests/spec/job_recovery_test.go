@@ -93,7 +93,7 @@ func TestRolledBackPlanWaitsForItsNextTick(t *testing.T) {
 		}
 		f.startOn(dailyAt(3), succeed) // finds the history as the rollback has left it
 		f.until("60h")
-		f.wantRecent("51#1 succeeded, 29#1 succeeded, 1 to 27: an edit of the plan dropped it, 3#1 succeeded")
+		f.wantRecent("51#1 succeeded, 29#1 succeeded, 3#1 succeeded")
 	})
 }
 
