@@ -1,6 +1,7 @@
 package pawl
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -24,6 +25,8 @@ func tickResult(next time.Time) []byte { return []byte(`"` + plan.Format(next) +
 
 // skipMark ends the record of a tick that was not run. It is white space, so the record is still the JSON of a time.
 const skipMark = ' '
+
+func isSkipRecord(record []byte) bool { return bytes.HasSuffix(record, []byte{skipMark}) }
 
 // asSkipped returns the record of a tick with the skipMark.
 func asSkipped(record *storedResult) *storedResult {

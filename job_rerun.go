@@ -1,7 +1,6 @@
 package pawl
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -68,10 +67,10 @@ func (c *Client) RerunJob(ctx context.Context, name string, tick time.Time, atte
 	}
 
 	// A node reads the first entry of each tick only when the second has changed.
-	if err := store.putRequest(ctx, store.requestName(tick), request, retentionOf(h)); err != nil {
+	if err := store.putRequest(ctx, store.requestName(tick), request, h.Retention(time.Now())); err != nil {
 		return o.wrap(err)
 	}
-	if err := store.putRequest(ctx, jobname.LastRequest.Of(name), request, retentionOf(h)); err != nil {
+	if err := store.putRequest(ctx, jobname.LastRequest.Of(name), request, h.Retention(time.Now())); err != nil {
 		return o.wrap(err)
 	}
 	return o.wrap(c.notifyNodes(ctx, name))
@@ -92,7 +91,7 @@ func (s jobStore) checkRecord(ctx context.Context, h *history.History, tick time
 	if errors.Is(err, ErrNotHeld) {
 		return !presumedSkipped, false, nil
 	}
-	return false, presumedSkipped && !bytes.HasSuffix(record.Value, []byte{skipMark}), err
+	return false, presumedSkipped && !isSkipRecord(record.Value), err
 }
 
 // mayLackRecord reports whether a tick can be rerun if it has no record, although h does not show it as rerunnable.
@@ -129,6 +128,9 @@ func refuseRerun(e *history.Entries, request history.Request, now time.Time) str
 	case now.Sub(request.Tick) >= h.Keep(nil, request.Tick), last.Attempt > 0 && last.Outcome != history.Succeeded:
 		return fmt.Sprintf("the tick %s is too old: a job remembers a tick for %d further ticks and an hour", tick,
 			history.RememberedTicks)
+	case last.Outcome != history.Succeeded && h.States.MayHaveDropped(request.Tick):
+		return fmt.Sprintf("the tick %s is too old: the job's history has room only for the ticks from %s on", tick,
+			plan.Format(h.States[0].Tick))
 	case last.Outcome == history.Succeeded:
 		return fmt.Sprintf("the tick %s has succeeded. %s", tick, deleteFirst)
 	case last.Pending:
@@ -166,7 +168,7 @@ func (s jobStore) allowRerun(ctx context.Context, tick time.Time) error {
 		if err != nil || !h.AllowRerun(tick, attempts) {
 			return err
 		}
-		if err := s.write(ctx, jobname.History.Of(s.name), h.Version+otherStep, &h, retentionOf(&h)); err != nil {
+		if err := s.write(ctx, jobname.History.Of(s.name), h.Version+otherStep, &h, h.Retention(time.Now())); err != nil {
 			return err
 		}
 	}

@@ -16,8 +16,8 @@ import (
 
 // This file reads what a starting node needs for its decision about the latest tick.
 
-// firstDecision returns what a node does first, and the record of an earlier tick if it has needed one.
-func (s *Schedule) firstDecision(ctx context.Context, now time.Time) (d due.Decision, earlier due.Record, err error) {
+// firstDecision returns what a node does first. It tells rec what a new history would lack.
+func (s *Schedule) firstDecision(ctx context.Context, now time.Time, rec *recorder) (d due.Decision, err error) {
 	latest := plan.Last(s.plan, now)
 	next := s.plan.Next(now)
 	if latest.IsZero() && next.IsZero() {
@@ -28,17 +28,18 @@ func (s *Schedule) firstDecision(ctx context.Context, now time.Time) (d due.Deci
 	defer s.slot.Release()
 	if s.opts.Retries > 0 {
 		if err := s.requireHistory(ctx, "Retries"); err != nil {
-			return d, earlier, err
+			return d, err
 		}
 	}
 	if err := s.checkZone(ctx, next); driverkit.Permanent(err) { // claim repeats the check if the backend has failed
-		return d, earlier, err
+		return d, err
 	}
 	if err := s.checkPauseAccess(ctx, next); err != nil {
-		return d, earlier, err
+		return d, err
 	}
 
 	var h *history.History
+	var earlier due.Record
 	switch need := s.rules.Needs(now); need {
 	case due.HistoryIfAtHand:
 		ctx, cancel := context.WithDeadline(ctx, s.rules.Deadline(latest))
@@ -54,7 +55,23 @@ func (s *Schedule) firstDecision(ctx context.Context, now time.Time) (d due.Deci
 		})
 	}
 
-	return s.rules.Start(now, cmp.Or(h, &history.History{}), earlier), earlier, err
+	d = s.rules.Start(now, cmp.Or(h, &history.History{}), earlier)
+	switch {
+	case err != nil:
+	case d.Action == due.Run: // The history may have expired during a downtime.
+		rec.firstPending = earlier.Next
+	case h != nil && h.Running == nil && h.Last == nil && h.Before == nil && s.lacksRecord(ctx, latest):
+		rec.unrecorded = latest
+	}
+	return d, err
+}
+
+// lacksRecord reports whether the backend says soon that tick has no record.
+func (s *Schedule) lacksRecord(ctx context.Context, tick time.Time) bool {
+	ctx, cancel := context.WithTimeout(ctx, min(historyTimeout, time.Until(s.rules.Deadline(tick))/2))
+	defer cancel()
+	_, err := s.store().result(ctx, jobname.OfClaim(s.name, tick, 0))
+	return errors.Is(err, ErrNotHeld)
 }
 
 // checkPauseAccess returns ErrDenied if the node may not read the pause. Run then fails at its start, while a

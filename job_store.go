@@ -156,10 +156,16 @@ func (s jobStore) checkRunning(ctx context.Context, h history.History) (history.
 	}
 	// A run stores its outcome before it releases the mutex. So a second read shows whether it has merely ended.
 	h, err = s.history(ctx)
-	if run.Is(h.Running) {
-		h.MarkDied()
+	if !run.Is(h.Running) {
+		return h, err
 	}
-	return h, err
+
+	h.MarkDied()
+	record, err := s.result(ctx, jobname.OfClaim(s.name, run.Tick, run.Rerun))
+	if err == nil && !isSkipRecord(record.Value) { // No node can take it over.
+		h.Last.Final, h.Last.Error = true, "the run has ended, but its node could not store the outcome"
+	}
+	return h, nil
 }
 
 // entries reads the history, the pause, and the requests for the given ticks. Without any, it reads all requests.

@@ -13,7 +13,7 @@ import (
 
 // This file checks that the nodes of a job agree on its time zone. Each zone would otherwise run the job.
 //
-// The first node records its zone. Every node that agrees renews the record, so it lasts about as long as the history.
+// The first node records its zone. Every node that agrees renews the record, so it lasts until a week after the next tick.
 // DeleteJob deletes both.
 
 // zoneRenewalInterval is how much of its time the record loses before a node renews it.
@@ -29,7 +29,7 @@ func (s *Schedule) checkZone(ctx context.Context, tick time.Time) error {
 	}
 
 	next := s.plan.Next(notBefore(tick).In(tick.Location()))
-	keep := history.Retention(time.Now(), next, s.opts.Jitter).Truncate(time.Second)
+	keep := history.OverdueRetention(time.Now(), next, s.opts.Jitter).Truncate(time.Second)
 
 	t := s.once(jobname.Zone.Of(s.name))
 	l, err := t.obtain(ctx, modeTry)

@@ -35,11 +35,26 @@ func (e *Entries) Requested(s Status, now time.Time) bool {
 	return s.Rerunnable && (slices.ContainsFunc(e.Requests, names) || names(e.Request) && s.Tick.Equal(e.History.LatestRerunnable(now)))
 }
 
-// Retention returns how long a history is kept from now: until a week after the run of its next tick must have started.
-// The job is overdue during that week.
-func Retention(now, next time.Time, jitter time.Duration) time.Duration {
-	const week, century = 7 * 24 * time.Hour, 100 * 365 * 24 * time.Hour
-	return min(max(next.Add(jitter).Sub(now), 0), century) + week
+// OverdueRetention returns the time from now until a week after the run of the tick next must have started. A job without
+// nodes is overdue during that week.
+func OverdueRetention(now, next time.Time, jitter time.Duration) time.Duration {
+	const week = 7 * 24 * time.Hour
+	return min(max(next.Add(jitter).Sub(now), 0), maxSpan) + week
+}
+
+// Retention returns how long h is kept from now: for its OverdueRetention, and while it remembers a tick that can be rerun.
+// The run in progress counts too, since its node may die.
+func (h *History) Retention(now time.Time) time.Duration {
+	keep := OverdueRetention(now, h.Next, h.Jitter)
+	for _, s := range h.States {
+		if s.Outcome != Succeeded || s.Deleted {
+			keep = max(keep, s.Tick.Add(s.Keep).Sub(now))
+		}
+	}
+	if h.Running != nil {
+		keep = max(keep, h.Running.Tick.Add(h.Keep(nil, h.Running.Tick)).Sub(now))
+	}
+	return keep
 }
 
 // Encode returns the stored form of a History, a Pause or a Request.
@@ -102,7 +117,7 @@ func Announce(stored []byte, p plan.Plan, jitter time.Duration, tick, now time.T
 		h.SetNext(tick)
 		stored, err = Encode(1, &h)
 	}
-	return stored, Retention(now, h.Next, h.Jitter).Truncate(time.Second), err
+	return stored, h.Retention(now).Truncate(time.Second), err
 }
 
 // Truncate returns valid text of at most limit bytes that begins as s does.
@@ -125,6 +140,16 @@ const maxSeries = RememberedTicks + 1
 
 // MarshalJSON encodes the latest states that fit into maxSeries.
 func (all States) MarshalJSON() ([]byte, error) {
+	stored := all.series()
+	return json.Marshal(stored[max(len(stored)-maxSeries, 0):])
+}
+
+// MayHaveDropped reports whether the state of tick may have made room for later ones.
+func (all States) MayHaveDropped(tick time.Time) bool {
+	return (len(all) >= maxStates || len(all.series()) >= maxSeries) && tick.Before(all[0].Tick)
+}
+
+func (all States) series() []series {
 	stored := []series{}
 	for i, s := range all {
 		if i > 0 {
@@ -140,7 +165,7 @@ func (all States) MarshalJSON() ([]byte, error) {
 		}
 		stored = append(stored, series{State: s})
 	}
-	return json.Marshal(stored[max(len(stored)-maxSeries, 0):])
+	return stored
 }
 
 // UnmarshalJSON decodes the result of MarshalJSON.

@@ -30,20 +30,28 @@ const (
 func Keep(p plan.Plan, caller Caller, jitter time.Duration, tick time.Time) time.Duration {
 	const skew = plan.MaxClockSkew
 	jitter = min(jitter, maxSpan) // A node may come that late.
+	span, hasEnded := spanOf(p, tick)
+	switch {
+	case !hasEnded:
+		return span + min(skew, min(span, skew)*(maxSkewTicks/RememberedTicks)) + jitter
+	case span == 0 && caller != ByTry:
+		return LastTickRetention + skew + jitter
+	}
+	return span + skew + jitter
+}
+
+// spanOf returns the time from tick until RememberedTicks further ones have passed, or else until the last tick of p.
+func spanOf(p plan.Plan, tick time.Time) (span time.Duration, hasEnded bool) {
 	last := tick
 	for range RememberedTicks {
 		next := p.Next(last)
-		switch {
-		case next.After(last):
-			last = next
-		case last.Equal(tick) && caller != ByTry:
-			return LastTickRetention + skew + jitter
-		default:
-			return min(last.Sub(tick), maxSpan) + skew + jitter
+		if !next.After(last) {
+			hasEnded = true
+			break
 		}
+		last = next
 	}
-	span := min(last.Sub(tick), maxSpan)
-	return span + min(skew, min(span, skew)*(maxSkewTicks/RememberedTicks)) + jitter
+	return min(last.Sub(tick), maxSpan), hasEnded
 }
 
 // Keep returns for how long after tick the job remembers it: under the plan p, or under the one that has run it. A caller
@@ -53,10 +61,16 @@ func (h *History) Keep(p plan.Plan, tick time.Time) time.Duration {
 		p = stride(h.Period.length())
 	}
 	keep := Keep(p, h.Caller, h.Jitter, tick)
+	if span, hasEnded := spanOf(p, tick); hasEnded { // The last ticks of a plan can be rerun for as long as the very last.
+		keep = max(keep, span+LastTickRetention)
+	}
 	for _, l := range h.Records {
 		if l.Has(tick) {
 			keep = max(keep, l.Keep)
 		}
+	}
+	if h.Before != nil && h.Before.Tick.Equal(tick) {
+		keep = max(keep, h.Before.Keep)
 	}
 	return keep
 }

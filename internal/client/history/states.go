@@ -83,6 +83,9 @@ func (h *History) Remember(p plan.Plan, now time.Time) {
 		return wrongClock || now.Sub(s.Tick) >= s.Keep
 	})
 	h.States = h.States[max(len(h.States)-maxStates, 0):]
+	if s := h.Before; s != nil && (now.Sub(s.Tick) >= s.Keep || h.knows(s.Tick)) {
+		h.Before = nil
+	}
 }
 
 // rememberSkips derives states from the series of skipped ticks, for a history that was stored without states.
@@ -124,12 +127,27 @@ func (h *History) lastAttempts() []Run {
 	return last
 }
 
-// TickBeforeJob returns the latest tick of a job that is too new to have run or skipped any, or the zero time.
+func (h *History) knows(tick time.Time) bool {
+	return h.States.find(tick) != nil || h.accountsFor(tick)
+}
+
+// TickBeforeJob returns the last tick of the plan before the job began, or the zero time. Nobody has missed that tick, so
+// it has no state, but an operator may request it. Unless a node has stored it, it is known only until the job's first tick.
 func (h *History) TickBeforeJob() time.Time {
-	if h.Running != nil || h.Last != nil || len(h.Skips) > 0 || h.awaits(h.Period.Tick) || h.States.find(h.Period.Tick) != nil {
-		return time.Time{}
+	switch tick := h.Period.Tick; {
+	case h.Before != nil:
+		return h.Before.Tick
+	case h.Running == nil && h.Last == nil && len(h.Skips) == 0 && !h.awaits(tick) && !h.knows(tick):
+		return tick
 	}
-	return h.Period.Tick
+	return time.Time{}
+}
+
+// KeepTickBeforeJob stores tick, which has no record, if it is the TickBeforeJob.
+func (h *History) KeepTickBeforeJob(p plan.Plan, tick time.Time) {
+	if !tick.IsZero() && tick.Equal(h.TickBeforeJob()) {
+		h.Before = &State{Tick: tick.UTC(), Keep: h.Keep(p, tick), Outcome: string(BeforeJob)}
+	}
 }
 
 // AllowRerun lets an operator rerun a tick that has no record: the TickBeforeJob, or one that has succeeded. It reports

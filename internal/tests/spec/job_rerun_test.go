@@ -69,7 +69,7 @@ func TestBothTicksOfTwoDaysWithoutANodeAreRun(t *testing.T) {
 			f.until("60h10m")
 
 			var operators sync.WaitGroup
-			for _, r := range f.job().RerunnableTicks() {
+			for _, r := range f.rerunnable() {
 				for range 3 {
 					operators.Go(func() { wantIs(t, f.observer.RerunJob(t.Context(), "job", r.Tick, r.Attempt), nil) })
 				}
@@ -206,7 +206,7 @@ func TestNewJobRunsItsLatestTickOnRequest(t *testing.T) {
 		f.startOn(dailyAt(3), fn)
 		f.startOn(dailyAt(3), fn)
 		f.until("12h1m")
-		f.wantRerunnable("3#0 skipped")
+		f.wantTickBeforeJob(3)
 		want(t, "the latest tick is rerunnable", f.job().Rerunnable != nil, false)
 		wantIs(t, f.rerun(-21, 0), pawl.ErrInvalid)
 		wantIs(t, f.rerun(3, 0), nil)

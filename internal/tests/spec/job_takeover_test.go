@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -12,11 +13,27 @@ import (
 	"github.com/pawl-lock/pawl/internal/client/plan"
 )
 
-// wantRerunnable compares Job.RerunnableTicks with a description of the form "HOUR#ATTEMPT OUTCOME, ...".
+// rerunnable is Job.RerunnableTicks without the tick before the first node.
+func (f *fleet) rerunnable() []pawl.JobRun {
+	return slices.DeleteFunc(f.job().RerunnableTicks(), func(r pawl.JobRun) bool {
+		return r.SkipReason == pawl.SkippedBeforeJob && !r.Tick.After(f.deployed)
+	})
+}
+
+// wantTickBeforeJob checks that the tick at an hour is the only one that can be rerun, because it is older than the job.
+func (f *fleet) wantTickBeforeJob(hour int) {
+	f.t.Helper()
+	ticks := f.job().RerunnableTicks()
+	if len(ticks) != 1 || ticks[0].SkipReason != pawl.SkippedBeforeJob || ticks[0].Tick.Sub(f.epoch).Hours() != float64(hour) {
+		f.t.Errorf("got the rerunnable ticks %+v, want the tick %d before the job", ticks, hour)
+	}
+}
+
+// wantRerunnable compares f.rerunnable with a description of the form "HOUR#ATTEMPT OUTCOME, ...".
 func (f *fleet) wantRerunnable(description string) {
 	f.t.Helper()
 	var parts []string
-	for _, r := range f.job().RerunnableTicks() {
+	for _, r := range f.rerunnable() {
 		parts = append(parts, fmt.Sprintf("%v#%d %s", r.Tick.Sub(f.epoch).Hours(), r.Attempt, r.Outcome))
 	}
 	want(f.t, "rerunnable ticks", strings.Join(parts, ", "), description)

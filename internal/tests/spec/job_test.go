@@ -1,6 +1,7 @@
 package spec
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,6 +26,7 @@ type fleet struct {
 	backend  *memlock.Driver
 	observer *pawl.Client
 	epoch    time.Time // the first tick
+	deployed time.Time // when the first node was added
 
 	mu       sync.Mutex
 	nodes    []*jobNode
@@ -106,6 +108,7 @@ func withFleet(t *testing.T, test func(t *testing.T, f *fleet)) {
 // add returns a node that does not run the job yet.
 func (f *fleet) add(o pawl.Options) *jobNode {
 	n := &jobNode{Driver: f.backend.Share(), done: make(chan struct{})}
+	f.deployed = cmp.Or(f.deployed, time.Now())
 	o.Holder = fmt.Sprint("node-", len(f.nodes))
 	o.Logger = slog.New(slog.DiscardHandler)
 	o.OnEvent = func(e pawl.Event) {
