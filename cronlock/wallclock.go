@@ -1,16 +1,27 @@
 package cronlock
 
-import "time"
+import (
+	"strings"
+	"time"
+)
 
 // zoned is a cron schedule in a time zone whose clocks may change. robfig/cron loses and repeats ticks at such changes,
 // so it only computes readings of a wall clock, on a calendar without changes.
 type zoned struct {
 	calendar *calendar      // a pointer, so that plans can be compared
 	loc      *time.Location // time.Local means the zone of Next's argument, as in package cron
+
+	isRealTime bool // see followsRealTime
 }
 
-// everyHour has the bits of all hours in cron.SpecSchedule.Hour.
-const everyHour = 1<<24 - 1
+// followsRealTime reports whether an expression is due whenever the clocks show one of its times, as cron decides that: by
+// a star at the beginning of the minute or the hour. robfig/cron reads "?" as a star.
+func followsRealTime(fields []string) bool {
+	if len(fields) == 1 {
+		return fields[0] == "@hourly"
+	}
+	return strings.ContainsAny(fields[0][:1]+fields[1][:1], "*?")
+}
 
 func (z zoned) Next(t time.Time) time.Time {
 	loc := z.loc
@@ -18,7 +29,7 @@ func (z zoned) Next(t time.Time) time.Time {
 		loc = t.Location()
 	}
 	next := z.nextReached
-	if z.calendar.spec.Hour&everyHour == everyHour {
+	if z.isRealTime {
 		next = z.nextShown
 	}
 	tick := next(t.In(loc))

@@ -88,13 +88,16 @@ func walkedPlans(day time.Time) []walkedPlan {
 		{"0 * * * " + day.Format("Mon") + "L", func(r time.Time) bool { return r.Minute() == 0 && lastOfItsWeekday(r) }},
 		{"0 0,2 L * *", func(r time.Time) bool { return (at(r, 0, 0) || at(r, 2, 0)) && last(r) }},
 		{"*/20 0-3,23 * * *", func(r time.Time) bool { return r.Minute()%20 == 0 && (r.Hour() <= 3 || r.Hour() == 23) }},
+		{"0,20,40 0-3,23 * * *", func(r time.Time) bool { return r.Minute()%20 == 0 && (r.Hour() <= 3 || r.Hour() == 23) }},
+		{"0 */2 * * *", func(r time.Time) bool { return r.Minute() == 0 && r.Hour()%2 == 0 }},
+		{"30 0-23 * * *", func(r time.Time) bool { return r.Minute() == 30 }},
 	}
 }
 
-// walk returns the ticks in a period by looking at the clock once a minute. A job for every hour is due whenever the
-// clock shows one of its times. Any other is due when the clock first reaches or passes one.
+// walk returns the ticks in a period by looking at the clock once a minute. A job whose minute or hour begins with a
+// star is due whenever the clock shows one of its times. Any other is due when the clock first reaches or passes one.
 func (p walkedPlan) walk(from, until time.Time) (ticks []time.Time) {
-	everyHour := strings.Fields(p.spec)[1] == "*"
+	hasStar := p.spec[0] == '*' || strings.Fields(p.spec)[1][0] == '*'
 	readingAt := func(t time.Time) time.Time { return t.UTC().Add(time.Duration(offsetAt(t)) * time.Second) }
 	reached := readingAt(from)
 	for now := from.Add(time.Minute); now.Before(until); now = now.Add(time.Minute) {
@@ -104,7 +107,7 @@ func (p walkedPlan) walk(from, until time.Time) (ticks []time.Time) {
 			reached = reached.Add(time.Minute)
 			passed = passed || p.due(reached)
 		}
-		if everyHour && p.due(reading) || !everyHour && passed {
+		if hasStar && p.due(reading) || !hasStar && passed {
 			ticks = append(ticks, now)
 		}
 	}
@@ -162,5 +165,24 @@ func TestNextCrossesTheEndOfALeapYear(t *testing.T) {
 	want := time.Date(2041, 6, 30, 22, 0, 0, 0, time.UTC)
 	if got := p.Next(time.Date(2040, 8, 1, 0, 0, 0, 0, time.UTC)); !got.Equal(want) {
 		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+func TestTicksInTheHourThatOccursTwice(t *testing.T) {
+	from := time.Date(2026, 10, 24, 23, 55, 0, 0, time.UTC) // The clocks in London go back 65 minutes later.
+	for spec, want := range map[string]int{
+		"*/15 0-6 * * *": 9, "0,15,30,45 0-6 * * *": 5, "@hourly": 3, "0 ? * * *": 3, "0 0-23 * * *": 2, "@daily": 0,
+	} {
+		p, err := cronlock.Parse("CRON_TZ=Europe/London " + spec)
+		if err != nil {
+			t.Fatal(err)
+		}
+		ticks := 0
+		for tick := p.Next(from); tick.Sub(from) <= 130*time.Minute; tick = p.Next(tick) {
+			ticks++
+		}
+		if ticks != want {
+			t.Errorf("%q has %d ticks in 130 minutes, want %d", spec, ticks, want)
+		}
 	}
 }
