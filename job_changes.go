@@ -160,7 +160,7 @@ func (c *Client) addChange(ctx context.Context, job string) error {
 	if err != nil {
 		return err
 	}
-	defer l.abort()
+	defer c.tasks.Go(func() { l.abort() }) // ctx would not bound it.
 
 	jobs := c.unsentChanges.takeWith(job)
 	if jobs == nil { // An earlier holder has written it.

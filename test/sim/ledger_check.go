@@ -43,7 +43,7 @@ func (l *ledger) recordsAfterLoss(h *hold, history *workload.History) bool {
 	return h.request.Kind == driver.Once && slices.ContainsFunc(history.Leases, func(lease *workload.Lease) bool {
 		c := lease.Call
 		return c.Process == l.process && l.holdOf(lease).request.Name == h.request.Name &&
-			lease.Done < h.granted && h.granted < c.Ended && (errors.Is(c.Err, pawl.ErrLost) || errors.Is(c.Err, pawl.ErrUnknown))
+			lease.Done < h.granted && (errors.Is(c.Err, pawl.ErrLost) || errors.Is(c.Err, pawl.ErrUnknown))
 	})
 }
 

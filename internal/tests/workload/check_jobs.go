@@ -24,7 +24,7 @@ func checkOnce(a *analysis) {
 			a.failf("%v got %d, the result of no successful run", c, c.Result)
 			continue
 		}
-		a.checkWindow(a.Calls[c.Result-1].Leases[0])
+		a.checkWindow(a.Calls[c.Result-1].Leases[0], c)
 	}
 }
 
@@ -49,11 +49,11 @@ func (a *analysis) checkUnrecorded(c *Call) {
 	}
 }
 
-// checkWindow checks the runs after one that is known to be recorded.
-func (a *analysis) checkWindow(recorded *Lease) {
+// checkWindow checks the runs after one whose result reader has got.
+func (a *analysis) checkWindow(recorded *Lease, reader *Call) {
 	window, since := recorded.Call.Step.window(), recorded.Granted
-	if errors.Is(recorded.Call.Err, pawl.ErrLost) { // It was recorded under a later hold, and others may have run before that.
-		since = recorded.Call.Ended
+	if err := recorded.Call.Err; errors.Is(err, pawl.ErrLost) || errors.Is(err, pawl.ErrUnknown) {
+		since = reader.Ended // It may have been recorded under a later hold, and others may have run before that.
 	}
 	for _, l := range a.leases[recorded.Name] {
 		after := l.Granted - recorded.Done
