@@ -143,7 +143,7 @@ func (c *Client) notifyNodes(ctx context.Context, job string) error {
 	err := c.addChange(ctx, strings.Clone(job))
 	switch {
 	case err == nil:
-	case errors.Is(err, ErrDenied):
+	case driverkit.IsAny(err, ErrDenied, errors.ErrUnsupported):
 		c.warnOfDeniedChanges(err)
 	default: // The cause must not look like a refusal of the change.
 		return fmt.Errorf("%w: it is stored, but the nodes may notice it late, so repeat the call: %v", ErrUnknown, err)

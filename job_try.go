@@ -15,7 +15,7 @@ import (
 
 // This file has Schedule.Try, for callers that get each tick from a scheduler in their process.
 
-// Try acquires a tick without waiting, for callers that have their own scheduler. [ErrHeld] means that there is nothing
+// Try acquires a tick without waiting for another node, for callers that have their own scheduler. [ErrHeld] means that there is nothing
 // to do: some node is running the tick or has run it, or an earlier run is under way. As a [*TickError] it means that
 // the job is paused, that the tick is so old that its record may have expired, or that a node may have finished it during
 // an outage that has just ended. [ErrUnavailable] means that the backend did not decide. ctx bounds the call. After a success the caller must call End.

@@ -354,3 +354,59 @@ func TestRunByHandOverlapsNoTick(t *testing.T) {
 		t.Errorf("a run by hand has changed the history from %s to %s", history, after)
 	}
 }
+
+func TestTickOnARedisThatFillsUpDuringItsRun(t *testing.T) {
+	t.Parallel()
+	server := redistest.Start(t)
+	f := newCronFleet(t, server.URL, "backup")
+	p := f.call()
+	f.awaitRuns(1)
+	server.Do("CONFIG", "SET", "maxmemory", "1")
+	f.script("code", "0")
+	f.exit(0, "the tick is recorded and does not run again, but its outcome could not be stored", p)
+	p.wantErr("maxmemory")
+
+	server.Do("CONFIG", "SET", "maxmemory", "0")
+	job := f.start("job", "backup")
+	job.wantCode(2)
+	if text := job.out.String(); strings.Contains(text, "takeover") || !strings.Contains(text, "could not store the outcome") {
+		t.Errorf("pawl job prints:\n%s", text)
+	}
+	f.exit(65, "could not store the outcome", f.call("-w", "0"))
+	f.awaitRuns(1)
+}
+
+// The outage is longer than the TTL. One call waits from before it, and one starts during it.
+func TestCommandThatEndsInAnOutageIsNotRepeated(t *testing.T) {
+	t.Parallel()
+	server := redistest.Start(t, "--appendonly", "yes", "--appendfsync", "always")
+	f := newCronFleet(t, server.URL, "backup")
+	first, others := f.callAll("--ttl", "6s")
+	server.Kill()
+	f.script("code", "0")
+	late := f.call("-v")
+	time.Sleep(10 * time.Second)
+	server.Restart()
+
+	f.exit(0, "", first)
+	f.exit(0, "has succeeded", append(others, late)...)
+	f.want(1, "ok")
+}
+
+func TestSignalEndsTheWaitForTheRecord(t *testing.T) {
+	t.Parallel()
+	server := redistest.Start(t)
+	f := newCronFleet(t, server.URL, "backup")
+	p := f.call()
+	f.awaitRuns(1)
+	server.Kill()
+	f.script("code", "0")
+	time.Sleep(2 * time.Second)
+
+	begin := time.Now()
+	p.Process.Signal(syscall.SIGTERM)
+	f.exit(0, "the tick may run again", p)
+	if took := time.Since(begin); took > 30*time.Second {
+		t.Errorf("it has waited for %v", took)
+	}
+}

@@ -171,6 +171,33 @@ var onceCases = []Case{
 		},
 	},
 	{
+		Name:     "a success during an outage",
+		Sentence: "A run that succeeds while its client is cut off for longer than the TTL is recorded when that outage ends.",
+		with:     recordsOnce,
+		needs:    storesResults,
+		check: func(c *run) {
+			a, b := c.node(pawl.Options{TTL: c.shortTTL()}), c.node(pawl.Options{})
+			for ran := false; !ran; {
+				_, err := pawl.Once(c.ctx, a.Client, c.name, c.longTTL(), func(ctx context.Context) (order, error) {
+					ran = true
+					a.cut()
+					c.mustExpire("the context of a run that is cut off", pawl.FromContext(ctx, c.name), ctx.Done())
+					return order{ID: 1}, nil
+				})
+				if ran || !slow(err) {
+					c.mustBe("the run", err, pawl.ErrLost)
+				}
+			}
+
+			a.heal()
+			c.within(c.shortTTL()+5*time.Second, "the result is recorded", func() bool {
+				c.pause()
+				info, _ := b.Inspect(c.ctx, c.name)
+				return info.Result != nil
+			})
+		},
+	},
+	{
 		Name:     "a result that is too large",
 		Sentence: "A result above the backend's limit is an error for every caller, and the function runs only once.",
 		with:     recordsOnce,

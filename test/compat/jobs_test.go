@@ -91,3 +91,25 @@ func rerunIsShared(p pair) {
 		wantRuns(1, "a request of the "+operator.label+" process")
 	}
 }
+
+// nodesShareTicks checks that no tick succeeds twice while a node of each version runs the job, and requests reruns.
+func nodesShareTicks(p pair) {
+	successes, reruns := map[string]int{}, 0
+	for begin := time.Now(); reruns == 0; {
+		if time.Since(begin) > timeout {
+			p.Fatalf("no rerun has succeeded; the successes: %v", successes)
+		}
+		for _, node := range []*peer{p.first, p.second} {
+			node.start(request{Op: "serve-job", Name: p.name, Wait: 3 * time.Second})
+		}
+		for line := range strings.Lines(p.first.result().Value + p.second.result().Value) {
+			tick, attempt, _ := strings.Cut(strings.TrimSpace(line), " ")
+			if successes[tick]++; successes[tick] > 1 {
+				p.Fatalf("VIOLATION: the tick %s has succeeded again, in attempt %s", tick, attempt)
+			}
+			if attempt != "1" {
+				reruns++
+			}
+		}
+	}
+}

@@ -61,6 +61,7 @@ var scenarios = []scenario{
 	{"history", []string{"cron", "histories"}, historyIsShared},
 	{"job-calls", []string{"histories", "calls"}, callsShareTicks},
 	{"job-reruns", []string{"histories", "calls"}, rerunIsShared},
+	{"job-nodes", []string{"histories", "calls"}, nodesShareTicks},
 	{"job-zone", []string{"histories", "calls"}, zoneIsShared},
 	{"idempotency", []string{"once", "idempotency"}, responseIsReplayed},
 	{"idempotency-failure", []string{"once", "idempotency"}, recordedFailureIsNotRepeated},

@@ -10,7 +10,8 @@ import (
 )
 
 // latest is the latest release. It gets every check. If the calls of the peer program change, add a file to testdata/peer.
-var latest = &release{commit: "2392d8fb", peerAPI: []string{"api_97822b1.go", "api_b907bf7.go", "api_e5246f07.go", "api_924b26fb.go"}}
+var latest = &release{commit: "2392d8fb", peerAPI: []string{"api_97822b1.go", "api_b907bf7.go", "api_e5246f07.go", "api_924b26fb.go",
+	"api_2392d8fb.go"}}
 
 // writers are the commits whose stored data must open: the latest release, and each that has changed what is stored.
 var writers = []*release{

@@ -41,6 +41,7 @@ type backend struct {
 	memory  *memlock.Driver // instead of url: its processes are goroutines
 	free    func() bool     // reports whether nobody has a file locked; nil: no file
 	restart func()          // kills the server and starts it again, with its data; nil: there is none
+	kill    func()          // kills the server until restart; nil: not needed
 	shopAt  *shop
 }
 
@@ -52,11 +53,11 @@ var backends = []struct {
 	{"memory", func(t *testing.T) *backend { return &backend{memory: memlock.New()} }},
 	{"redis", func(t *testing.T) *backend {
 		s := redistest.Start(t, "--appendonly", "yes", "--appendfsync", "always")
-		return &backend{url: s.URL, restart: func() { s.Kill(); s.Restart() }}
+		return &backend{url: s.URL, restart: s.Restart, kill: s.Kill}
 	}},
 	{"postgres", func(t *testing.T) *backend {
 		s := sqltest.StartPostgres(t)
-		return &backend{url: s.URL, restart: s.Restart}
+		return &backend{url: s.URL, restart: s.Restart, kill: s.Kill}
 	}},
 	{"mariadb", func(t *testing.T) *backend {
 		s := sqltest.StartMariaDB(t)

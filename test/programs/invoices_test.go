@@ -31,7 +31,11 @@ func (anHourEarlier) Next(t time.Time) time.Time {
 // invoicesProcess runs a job for each tenant. With the argument "slow", most runs go on only after a line is told.
 // With "edited" it has the edited plan.
 func invoicesProcess(w *worker) error {
-	locks, err := w.open(invoiceTTL)
+	ttl := invoiceTTL
+	if slices.Contains(w.args, "default TTL") {
+		ttl = pawl.DefaultTTL
+	}
+	locks, err := w.open(ttl)
 	if err != nil {
 		return err
 	}

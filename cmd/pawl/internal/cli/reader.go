@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"iter"
+	"slices"
 	"sync/atomic"
 
 	"github.com/pawl-lock/pawl"
@@ -15,7 +16,8 @@ import (
 )
 
 // reader is the driver of the commands that show locks. It creates nothing in the backend, and shows one that pawl has
-// never used as empty. It connects on first use, and retries on every call until that succeeds.
+// never used as empty. It connects on first use, and retries on every call until that succeeds. An
+// operator's actions use a second connection, which it opens for the first of them.
 type reader struct {
 	g      *globals
 	target target
@@ -25,10 +27,14 @@ type reader struct {
 
 	mu chan struct{} // a mutex that a context can stop waiting for
 	d  driver.Driver
+
+	writerMu chan struct{} // likewise
+	writer   driver.Driver
 }
 
 func (g *globals) newReader(t target) *reader {
-	return &reader{g: g, target: t, life: driverkit.NewLifetime(context.Background()), mu: make(chan struct{}, 1)}
+	return &reader{g: g, target: t, life: driverkit.NewLifetime(context.Background()), mu: make(chan struct{}, 1),
+		writerMu: make(chan struct{}, 1)}
 }
 
 // read connects to the chosen backend, for a command that only shows locks.
@@ -146,30 +152,59 @@ func (r *reader) allowName(name string, record driver.Record) {
 	}
 }
 
-// Release force-releases a hold. Like every write, it uses a connection of its own.
-func (r *reader) Release(ctx context.Context, h driver.Hold, end driver.End) error {
-	d, err := r.g.open(ctx, r.target, backend.Open)
-	if err != nil {
-		return outcome.NotApplied(err)
+// connectWriter returns the driver for writes.
+func (r *reader) connectWriter(ctx context.Context) (driver.Driver, error) {
+	select {
+	case r.writerMu <- struct{}{}:
+		defer func() { <-r.writerMu }()
+	case <-ctx.Done():
+		return nil, outcome.NotApplied(context.Cause(ctx))
 	}
-	defer d.Close()
+	if r.writer == nil {
+		d, err := r.g.open(ctx, r.target, backend.Open)
+		if err != nil {
+			return nil, outcome.NotApplied(err)
+		}
+		r.writer = d
+	}
+	return r.writer, nil
+}
+
+// Enter serves the mutex under which an action notifies the nodes of a job.
+func (r *reader) Enter(ctx context.Context, request driver.Request) (driver.Place, error) {
+	d, err := r.connectWriter(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return d.Enter(ctx, request)
+}
+
+func (r *reader) Renew(ctx context.Context, holds []driver.Hold) []error {
+	d, err := r.connectWriter(ctx)
+	if err != nil {
+		return slices.Repeat([]error{err}, len(holds))
+	}
+	return d.Renew(ctx, holds)
+}
+
+// Release also force-releases the hold of another process.
+func (r *reader) Release(ctx context.Context, h driver.Hold, end driver.End) error {
+	d, err := r.connectWriter(ctx)
+	if err != nil {
+		return err
+	}
 	return d.Release(ctx, h, end)
 }
 
-func (r *reader) Close() error {
+func (r *reader) Close() (err error) {
 	r.life.End()
 	r.mu <- struct{}{}
-	defer func() { <-r.mu }()
-	if r.d == nil {
-		return nil
+	r.writerMu <- struct{}{}
+	defer func() { <-r.mu; <-r.writerMu }()
+	for _, d := range []driver.Driver{r.d, r.writer} {
+		if d != nil {
+			err = errors.Join(err, d.Close())
+		}
 	}
-	return r.d.Close()
-}
-
-func (r *reader) Enter(context.Context, driver.Request) (driver.Place, error) {
-	return nil, errors.ErrUnsupported
-}
-
-func (r *reader) Renew(_ context.Context, holds []driver.Hold) []error {
-	return make([]error, len(holds)) // there are none
+	return err
 }

@@ -6,9 +6,7 @@ import (
 	"iter"
 	"time"
 
-	"github.com/pawl-lock/pawl/cmd/pawl/internal/backend"
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/outcome"
 )
 
 var _ driver.ResultStore = (*reader)(nil)
@@ -68,13 +66,11 @@ func (r *reader) PutResult(ctx context.Context, name string, value []byte, keep 
 	return r.write(ctx, func(store driver.ResultStore) error { return store.PutResult(ctx, name, value, keep) })
 }
 
-// write changes a result over a connection of its own, as Release does.
 func (r *reader) write(ctx context.Context, change func(driver.ResultStore) error) error {
-	d, err := r.g.open(ctx, r.target, backend.Open)
+	d, err := r.connectWriter(ctx)
 	if err != nil {
-		return outcome.NotApplied(err)
+		return err
 	}
-	defer d.Close()
 	store, ok := d.(driver.ResultStore)
 	if !ok {
 		return errors.ErrUnsupported
