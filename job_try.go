@@ -15,10 +15,11 @@ import (
 
 // This file has Schedule.Try, for callers that get each tick from a scheduler in their process.
 
-// Try acquires a tick without waiting for another node, for callers that have their own scheduler. [ErrHeld] means that there is nothing
-// to do: some node is running the tick or has run it, or an earlier run is under way. As a [*TickError] it means that
-// the job is paused, that the tick is so old that its record may have expired, or that a node may have finished it during
-// an outage that has just ended. [ErrUnavailable] means that the backend did not decide. ctx bounds the call. After a success the caller must call End.
+// Try acquires a tick without waiting for another node, for callers that have their own scheduler. [ErrHeld] means that
+// there is nothing to do: some node is running the tick or has run it, or an earlier run is under way. As a [*TickError]
+// it means that the job is paused, that the tick is so old that its record may have expired, or that a node may have
+// finished it during an outage that has just ended. [ErrUnavailable] means that the backend did not decide. ctx bounds the
+// call. After a success the caller must call End.
 //
 // A tick that an earlier run blocks is left to a later call, unless SkipMissed is set. Unlike [Schedule.RunTick], Try
 // starts no retry or rerun, does not limit the attempts, and needs no history.

@@ -237,7 +237,7 @@ func TestBurstOfJobsLeavesOtherLocksServed(t *testing.T) {
 func TestRerunsOfAUserWhoseACLListsItsJobs(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
-	server.Do("ACL", "SETUSER", "app", "on", ">sesame", "+@all", "&pawl:*", "~pawl:*invoice*", "~pawl:clock", "~pawl:probe:*")
+	server.Do("ACL", "SETUSER", "app", "on", ">sesame", "+@all", "&pawl:*", "~pawl:*invoice*", "~pawl:[^{]*")
 	server.Do("SET", "orders:1", "the application's data")
 	b := &billing{T: t, backend: &backend{url: "redis://app:sesame@" + server.Addr}}
 	latest := time.Now().Truncate(billingPeriod)
@@ -269,7 +269,7 @@ func TestRerunsOfAUserWhoseACLListsItsJobs(t *testing.T) {
 	}
 
 	rerunWithin(latest, 30*time.Second)
-	if server.Do("EXISTS", "pawl:{@job-changes}") != "0" {
+	if server.Do("TYPE", "pawl:{@job-changes}") != "none" {
 		t.Fatal("the ACL covers the entry")
 	}
 
@@ -277,7 +277,7 @@ func TestRerunsOfAUserWhoseACLListsItsJobs(t *testing.T) {
 	b.must(err)
 	server.Do("ACL", "SETUSER", "app", regexp.MustCompile("~pawl:[^`]*@job-changes[^`]*").FindString(string(changelog)))
 	rerunWithin(older, 15*time.Second)
-	if server.Do("EXISTS", "pawl:{@job-changes}", "orders:1") != "2" {
+	if server.Do("TYPE", "pawl:{@job-changes}") == "none" || server.Do("TYPE", "orders:1") != "string" {
 		t.Error("the entry or the application's data is missing")
 	}
 }

@@ -34,7 +34,8 @@ func (r Rules) Again(now, tick time.Time, e *history.Entries) Decision {
 	return skip(tick, whyNotAgain(s, &e.Pause))
 }
 
-// whyNotAgain sums up a tick that is not run again. It gives a pause as the reason, unless the tick has a run that says more.
+// whyNotAgain sums up a tick that is not run again. It gives a pause as the reason, unless the tick has a run that says
+// more.
 func whyNotAgain(s history.Status, pause *history.Pause) Reason {
 	noOutcome := s.Outcome == history.Unknown || s.Outcome == history.Died
 	switch {

@@ -2,7 +2,8 @@
 // thousands of ticks or reruns are due together.
 //
 // A job needs a [Slot] of its client's [Pool] for each step: a poll, the admission of a tick, or the start or the end of a
-// run. It has none while it sleeps, waits for a lock or runs its function. The timeouts of a step begin when it has its slot.
+// run. It has none while it sleeps, waits for a lock or runs its function. The timeouts of a step begin when it has its
+// slot.
 //
 // The pool has minSize slots, and grows for as long as that does not slow the responses. With 20 connections and a round
 // trip of 100 ms, it settles near 50 slots, where a request takes 250 ms. A client that pipelines reaches maxSize.
