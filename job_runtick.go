@@ -180,7 +180,7 @@ func (c *tickCall) await(ctx context.Context) (*Turn, error) {
 			left = time.Until(c.giveUp)
 		}
 		if e, ok := errors.AsType[*driverkit.HoldBackError](err); ok && !endsBefore(ctx, e.Until) {
-			left = max(left, e.Until.Until(), minBackoff)
+			left = max(left, cmp.Or(max(e.Until.Until(), 0), minBackoff))
 		}
 		left = max(left, time.Until(refusal.waitUntil))
 		if refusal.changing {

@@ -387,20 +387,21 @@ func TestUnconfirmedResultMayBeRecordedAfterAnOutage(t *testing.T) {
 func TestOthersMayRunBeforeALostRunIsRecorded(t *testing.T) {
 	locks := []Lock{{Kind: Once, Name: "ON"}}
 	lost := Step{Do: "once", Locks: locks, MaxHold: 30 * millisecond, Work: 8 * second, IgnoresLoss: true}
-	meanwhile, later := Step{Do: "once", Locks: locks}, Step{Do: "once", Locks: locks, At: 8 * second}
+	meanwhile, later := Step{Do: "once", Locks: locks}, Step{Do: "once", Locks: locks, At: 8*second + 100*millisecond}
 
 	cases := map[string]struct {
-		change   func(lost *Call, other *Lease)
+		change   func(lost, reader *Call, other *Lease)
 		rejected bool
 	}{
-		"during the lost run": {func(*Call, *Lease) {}, false},
-		"after its call":      {func(c *Call, l *Lease) { l.Granted = c.Ended + time.Millisecond }, true},
-		"it was not lost":     {func(c *Call, _ *Lease) { c.Err = pawl.ErrUnknown }, true},
+		"during the lost run":               {func(_, _ *Call, _ *Lease) {}, false},
+		"before a late record":              {func(c, _ *Call, l *Lease) { l.Granted = c.Ended + time.Microsecond }, false},
+		"after a caller has got the result": {func(_, r *Call, l *Lease) { l.Granted = r.Ended + time.Millisecond }, true},
+		"it was not lost":                   {func(c, _ *Call, _ *Lease) { c.Err = nil }, true},
 	}
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
 			h := record(t, lost, meanwhile, later)
-			c.change(h.Calls[0], h.Leases[1])
+			c.change(h.Calls[0], h.Calls[2], h.Leases[1])
 			expect(t, h, "once", c.rejected)
 		})
 	}
