@@ -30,6 +30,7 @@ func (s *Schedule) admit(ctx context.Context, rec *recorder, c due.Claim) (*Turn
 	t, err := s.claim(ctx, &c)
 	if errors.Is(err, driver.ErrDone) {
 		rec.firstPending = time.Time{} // Another node has accounted for the ticks until now.
+		s.client.doubtfulRuns.forget(jobname.OfClaim(s.name, c.Tick, c.Rerun))
 	}
 	if err != nil {
 		return nil, err
@@ -129,7 +130,7 @@ func (t *Turn) blocked(ctx context.Context, c *due.Claim) due.Decision {
 // would take it for an earlier run, and might skip the tick.
 func (t *Turn) rollBack(d due.Decision) {
 	if d.Record {
-		t.end(asSkipped(t.record))
+		t.end(marked(t.record, skipMark))
 		return
 	}
 	if t.mutexLease == nil {
@@ -182,7 +183,7 @@ func (s *Schedule) claim(ctx context.Context, c *due.Claim) (*Turn, error) {
 
 	if c.Rerun > 0 {
 		if err == nil { // A tick that no node has seen needs a record, or it could still be run beside its rerun.
-			err = tick.end(byAbort, asSkipped(record))
+			err = tick.end(byAbort, marked(record, skipMark))
 		}
 		if err == nil || errors.Is(err, driver.ErrDone) {
 			tick, err = s.once(jobname.OfClaim(s.name, c.Tick, c.Rerun)).acquire(ctx, modeTry)

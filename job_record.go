@@ -23,17 +23,21 @@ import (
 // tickResult is the result that is recorded for a tick, given the next one.
 func tickResult(next time.Time) []byte { return []byte(`"` + plan.Format(next) + `"`) }
 
-// skipMark ends the record of a tick that was not run. It is white space, so the record is still the JSON of a time.
-const skipMark = ' '
+// A mark at the end of a record says what has become of its tick. It is white space, so the record is still the JSON of
+// a time. A record without one is that of a failure, or of an earlier release.
+const (
+	skipMark    = ' '  // it was not run
+	successMark = '\t' // its function has returned nil
+)
 
-func isSkipRecord(record []byte) bool { return bytes.HasSuffix(record, []byte{skipMark}) }
+func hasMark(record []byte, mark byte) bool { return bytes.HasSuffix(record, []byte{mark}) }
 
-// asSkipped returns the record of a tick with the skipMark.
-func asSkipped(record *storedResult) *storedResult {
+// marked returns the record of a tick with a mark.
+func marked(record *storedResult, mark byte) *storedResult {
 	if record.value == nil { // The tick is a mutex.
 		return record
 	}
-	return &storedResult{keep: record.keep, value: append(slices.Clone(record.value), skipMark)}
+	return &storedResult{keep: record.keep, value: append(slices.Clone(record.value), mark)}
 }
 
 // recordOf decodes the result of tickResult. A stored tick may have none, and a mutex never has one.
@@ -68,6 +72,7 @@ func (s *Schedule) lookUp(ctx context.Context, tick time.Time) (result []byte, f
 // lookUpWithoutResults is lookUp on a backend that cannot read results. Those of pawl have no Once either, and refuse
 // it without a request. Only a third-party driver with Once but no driver.ResultStore has to acquire the tick.
 func (s *Schedule) lookUpWithoutResults(ctx context.Context, t *target) (result []byte, found bool, err error) {
+	s.slot.Release()
 	l, err := t.obtain(ctx, modeWait)
 	l.abort()
 	if done, ok := errors.AsType[*driver.DoneError](err); ok {
@@ -99,6 +104,9 @@ func (t *Turn) recordTick(run *history.Run) error {
 	if t.abandoned {
 		return t.recordErr
 	}
+	if run != nil && run.Outcome == history.Succeeded {
+		t.record = marked(t.record, successMark)
+	}
 	err := t.tickLease.end(byAbort, t.record)
 	if driverkit.IsAny(err, ErrLost, ErrUnknown) && !errors.Is(err, ErrClosed) {
 		t.recordedLate = t.recordLate(run)
@@ -121,7 +129,7 @@ func (t *Turn) recordLate(run *history.Run) <-chan error {
 		sent := time.Now()
 		_, err := claim.recordIfFree(ctx, t.record.keptFor(keep))
 		s.client.observe(ctx, slot, sent, err)
-		if rec.unstored != nil {
+		if rec.unstored != nil && (err != nil || s.rules.Caller != history.ByRun) { // Otherwise the node catches up.
 			rec.unstored.Recorded = err == nil
 			rec.change(ctx, time.Time{}, nil, func(*history.History) {})
 		}

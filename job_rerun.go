@@ -91,7 +91,7 @@ func (s jobStore) checkRecord(ctx context.Context, h *history.History, tick time
 	if errors.Is(err, ErrNotHeld) {
 		return !presumedSkipped, false, nil
 	}
-	return false, presumedSkipped && !isSkipRecord(record.Value), err
+	return false, presumedSkipped && !hasMark(record.Value, skipMark), err
 }
 
 // mayLackRecord reports whether a tick can be rerun if it has no record, although h does not show it as rerunnable.

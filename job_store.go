@@ -50,10 +50,27 @@ func (s jobStore) result(ctx context.Context, name string) (driver.Result, error
 	if !ok {
 		return driver.Result{}, errNoHistory
 	}
-	sent := time.Now()
-	r, err := results.Result(withoutCause(ctx), name)
-	s.client.observe(ctx, s.slot, sent, err)
+	var r driver.Result
+	err := s.send(ctx, func(ctx context.Context) (err error) {
+		r, err = results.Result(ctx, name)
+		return err
+	})
 	return r, err
+}
+
+// send makes one request. If that takes longer than a TryLock may, the job's slot passes to another job, whose entries
+// may be on a shard that responds.
+func (s jobStore) send(ctx context.Context, request func(context.Context) error) error {
+	if s.slot != nil {
+		defer time.AfterFunc(tryTimeout, func() {
+			s.slot.Observe(tryTimeout, true)
+			s.slot.Release()
+		}).Stop()
+	}
+	sent := time.Now()
+	err := request(withoutCause(ctx))
+	s.client.observe(ctx, s.slot, sent, err)
+	return err
 }
 
 // observe reports the result of a job's request to its slot, which may be nil, and notes a failure. A request that its
@@ -88,10 +105,7 @@ func (s jobStore) write(ctx context.Context, name string, version int64, entry a
 	if err != nil {
 		return err
 	}
-	sent := time.Now()
-	err = results.PutResult(withoutCause(ctx), name, value, ceilMillis(keep))
-	s.client.observe(ctx, s.slot, sent, err)
-	return afterWrite(err)
+	return afterWrite(s.send(ctx, func(ctx context.Context) error { return results.PutResult(ctx, name, value, ceilMillis(keep)) }))
 }
 
 // remove deletes an entry. It returns ErrNotHeld if there was none, and ErrHeld if it was
@@ -146,7 +160,11 @@ func (s jobStore) checkRunning(ctx context.Context, h history.History) (history.
 	if h.Running == nil || !ok {
 		return h, nil
 	}
-	mutex, err := inspector.Inspect(withoutCause(ctx), s.name)
+	var mutex driver.Record
+	err := s.send(ctx, func(ctx context.Context) (err error) {
+		mutex, err = inspector.Inspect(ctx, s.name)
+		return err
+	})
 	if err != nil {
 		return history.History{}, err
 	}
@@ -156,16 +174,28 @@ func (s jobStore) checkRunning(ctx context.Context, h history.History) (history.
 	}
 	// A run stores its outcome before it releases the mutex. So a second read shows whether it has merely ended.
 	h, err = s.history(ctx)
-	if !run.Is(h.Running) {
-		return h, err
+	if run.Is(h.Running) {
+		s.endRun(ctx, &h)
 	}
+	return h, err
+}
 
-	h.MarkDied()
-	record, err := s.result(ctx, jobname.OfClaim(s.name, run.Tick, run.Rerun))
-	if err == nil && !isSkipRecord(record.Value) { // No node can take it over.
-		h.Last.Final, h.Last.Error = true, "the run has ended, but its node could not store the outcome"
+// endRun ends the run in progress, if there is one. The caller knows that its hold is gone. Its node may have recorded it,
+// and then failed to store its outcome.
+func (s jobStore) endRun(ctx context.Context, h *history.History) {
+	if h.Running == nil {
+		return
 	}
-	return h, nil
+	run := h.Running.Died()
+	record, err := s.result(ctx, jobname.OfClaim(s.name, run.Tick, run.Rerun))
+	switch {
+	case err != nil, hasMark(record.Value, skipMark):
+	case hasMark(record.Value, successMark):
+		run.Final, run.Outcome, run.Error = true, history.Succeeded, ""
+	default:
+		run.Final, run.Error = true, "the run has ended, but its node could not store the outcome"
+	}
+	h.SetLast(run)
 }
 
 // entries reads the history, the pause, and the requests for the given ticks. Without any, it reads all requests.

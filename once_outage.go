@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/client/slots"
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/task"
@@ -22,8 +23,11 @@ import (
 
 const (
 	// takeoverDelay is how long an earlier holder has for its record. It needs up to a request timeout to notice that the
-	// backend is back, and then a backoff.
-	takeoverDelay = 10 * time.Second
+	// backend is back, and then a backoff. A holder of many names records them one after another, so the delay is longer
+	// by delayPerName for each further name that the client was waiting for: 30 s for 200 names.
+	takeoverDelay    = 10 * time.Second
+	delayPerName     = 100 * time.Millisecond
+	maxTakeoverDelay = time.Minute
 
 	// outageMemory is how long after a failed request a client delays takeovers, unless its TTL is longer. A request may
 	// hang for that long before it gets the first response.
@@ -38,6 +42,7 @@ type doubtfulRuns struct {
 	guard    sync.Mutex
 	failedAt time.Time            // the last request of the client that has failed
 	takeover map[string]time.Time // from when each may be taken over; zero until the backend has granted it
+	awaited  int                  // how many of them onFailure has added
 }
 
 // onFailure notes a failed request. If name is not empty, its holder may finish without a record.
@@ -45,11 +50,25 @@ func (d *doubtfulRuns) onFailure(name string) {
 	d.guard.Lock()
 	defer d.guard.Unlock()
 	if d.takeover == nil || len(d.takeover) >= maxDoubtfulNames || time.Since(d.failedAt) > 10*time.Minute {
-		d.takeover = map[string]time.Time{}
+		d.takeover, d.awaited = map[string]time.Time{}, 0
 	}
 	d.failedAt = time.Now()
-	if name != "" {
-		d.takeover[name] = time.Time{}
+	if name == "" {
+		return
+	}
+	if _, known := d.takeover[name]; !known {
+		d.awaited++
+	}
+	d.takeover[name] = time.Time{}
+}
+
+// forget notes that the last run of name is no longer in doubt.
+func (d *doubtfulRuns) forget(name string) {
+	d.guard.Lock()
+	defer d.guard.Unlock()
+	if _, known := d.takeover[name]; known {
+		delete(d.takeover, name)
+		d.awaited = max(d.awaited-1, 0)
 	}
 }
 
@@ -62,10 +81,10 @@ func (c *Client) takeoverTime(name string, lacksOutcome bool) time.Time {
 	at, isDoubtful := d.takeover[name]
 	memory := max(outageMemory, c.opts.TTL)
 	if !isDoubtful && !lacksOutcome || time.Since(d.failedAt) > memory {
-		return time.Time{}
+		return at
 	}
 	if time.Since(at) > memory { // It is zero, or from an earlier outage.
-		at = time.Now().Add(takeoverDelay)
+		at = time.Now().Add(min(takeoverDelay+delayPerName*time.Duration(max(d.awaited-1, 0)), maxTakeoverDelay))
 		d.takeover[name] = at
 	}
 	return at
@@ -79,12 +98,13 @@ func (t *target) obtainAfterEarlierRun(ctx context.Context) (*Lease, error) {
 	defer t.watchForDeadlock(ctx)()
 	for began := time.Now(); ; {
 		l, err := t.obtain(ctx, modeWait)
-		if err != nil {
+		if err != nil && !errors.Is(err, driver.ErrDone) {
 			return nil, err
 		}
 		at := t.client.takeoverTime(t.name, false)
-		if !time.Now().Before(at) {
-			return l, nil
+		if err != nil || !time.Now().Before(at) {
+			t.client.doubtfulRuns.forget(t.name)
+			return l, err
 		}
 		l.abort()
 

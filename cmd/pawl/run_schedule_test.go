@@ -367,13 +367,8 @@ func TestTickOnARedisThatFillsUpDuringItsRun(t *testing.T) {
 	p.wantErr("maxmemory")
 
 	server.Do("CONFIG", "SET", "maxmemory", "0")
-	job := f.start("job", "backup")
-	job.wantCode(2)
-	if text := job.out.String(); strings.Contains(text, "takeover") || !strings.Contains(text, "could not store the outcome") {
-		t.Errorf("pawl job prints:\n%s", text)
-	}
-	f.exit(65, "could not store the outcome", f.call("-w", "0"))
-	f.awaitRuns(1)
+	f.exit(0, "", f.call())
+	f.want(1, "ok")
 }
 
 // The outage is longer than the TTL. One call waits from before it, and one starts during it.

@@ -1,6 +1,7 @@
 package due
 
 import (
+	"slices"
 	"time"
 
 	"github.com/pawl-lock/pawl/internal/client/history"
@@ -82,7 +83,9 @@ func awaitsReport(now time.Time, h *history.History, latest time.Time) bool {
 // are the most urgent: the end of a pause that delays a run, and the rerun of the latest tick.
 func (r Rules) NextPoll(now time.Time, e history.Entries, latest time.Time, isNotified bool) (at time.Time) {
 	awaitsOperator := r.ExpectsRun(now, e, latest) || !e.History.LatestRerunnable(now).IsZero()
-	if awaitsReport(now, &e.History, latest) || awaitsOperator && !isNotified {
+	// A takeover lapses at the next tick, so it must not depend on the operator who ends the pause.
+	awaitsTakeover := slices.ContainsFunc(e.History.Rerunnable(now), func(s history.Status) bool { return s.AwaitsTakeover })
+	if awaitsReport(now, &e.History, latest) || awaitsTakeover || awaitsOperator && !isNotified {
 		at = now.Add(PollInterval)
 	}
 	for _, d := range r.Idle(now, &e, time.Time{}) {

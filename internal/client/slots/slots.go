@@ -6,10 +6,11 @@
 // slot.
 //
 // The pool has minSize slots, and grows for as long as that does not slow the responses. With 20 connections and a round
-// trip of 100 ms, it settles near 50 slots, where a request takes 250 ms. A client that pipelines reaches maxSize.
+// trip of 100 ms, it settles near 50 slots, where a request takes 300 ms. A client that pipelines reaches maxSize.
 package slots
 
 import (
+	"cmp"
 	"container/list"
 	"context"
 	"math/bits"
@@ -23,8 +24,12 @@ const (
 	minSize = 8
 	maxSize = 256
 
-	// A request is slow if it takes this much longer than the fastest one since the pool was last unused.
-	maxQueueing = 150 * time.Millisecond
+	// Each fast response adds this part of a slot, and each slow one removes a whole slot. The pool goes on growing until
+	// the first slow response arrives, so it must not grow fast.
+	growth = 0.25
+
+	// A request is slow if it takes this much longer than is usual with minSize slots.
+	maxQueueing = 200 * time.Millisecond
 
 	// Timeout is how long a request must have taken for its failure to count as a timeout. That includes a TryLock that
 	// has retried for all of its time. The slot of its step then stays in use for about backoff.
@@ -53,11 +58,12 @@ const (
 
 // Pool is the slots of one client. The zero value is ready for use.
 type Pool struct {
-	mu      sync.Mutex
-	used    int
-	extra   int // slots beyond minSize
-	fastest time.Duration
-	failing bool // the last request has failed
+	mu       sync.Mutex
+	used     int
+	extra    float64       // slots beyond minSize
+	usual    time.Duration // the moving average of the responses while at most minSize slots are in use
+	servedAt time.Time     // the last response
+	failing  bool          // the last request has failed, and no other has had a response for some time
 
 	queues  map[int]*list.List // of *waiter; none is empty
 	current int                // the queue that was served last
@@ -153,18 +159,21 @@ func (s *Slot) Observe(took time.Duration, failed bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	p.failing = failed
+	if !failed {
+		p.servedAt = time.Now()
+	}
+	p.failing = failed && time.Since(p.servedAt) >= Timeout
 	s.timedOut = s.timedOut || failed && took >= Timeout
-	if !failed && (p.fastest == 0 || took < p.fastest) {
-		p.fastest = max(took, 1)
+	if !failed && p.used <= minSize {
+		p.usual = (7*cmp.Or(p.usual, took) + took) / 8
 	}
 	switch {
 	case failed:
 		p.extra = 0
-	case took > p.fastest+maxQueueing, len(p.queues) == 0:
+	case took > p.usual+maxQueueing, len(p.queues) == 0:
 		p.extra = max(p.extra-1, 0)
 	default:
-		p.extra = min(p.extra+1, maxSize-minSize)
+		p.extra = min(p.extra+growth, maxSize-minSize)
 	}
 	p.serve()
 }
@@ -174,15 +183,15 @@ func (p *Pool) free(n int) {
 	defer p.mu.Unlock()
 	p.used -= n
 	p.serve()
-	if p.used == 0 { // The backend may be another one by the next step.
-		p.extra, p.fastest = 0, 0
+	if p.used == 0 { // The next steps may have other requests.
+		p.extra = 0
 	}
 }
 
 // The other methods need p.mu.
 
 func (p *Pool) mayGrant(index int) bool {
-	return p.used < minSize+p.extra || p.failing && Step(index/queuesPerStep) <= Call
+	return p.used < minSize+int(p.extra) || p.failing && Step(index/queuesPerStep) <= Call
 }
 
 func (p *Pool) grant(s *Slot) {

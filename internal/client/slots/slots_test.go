@@ -83,14 +83,14 @@ func TestSizeFollowsTheResponses(t *testing.T) {
 		enqueue(t, p, Tick, 1000)
 		wantUsed(t, p, "after responses while nobody waited", minSize)
 
-		observe(10, 240*time.Millisecond)
+		observe(40, 290*time.Millisecond)
 		wantUsed(t, p, "after fast responses", minSize+10)
-		observe(3, 260*time.Millisecond)
+		observe(3, 500*time.Millisecond)
 		for _, s := range held[1:6] {
 			s.Release()
 		}
 		wantUsed(t, p, "after slow responses", minSize+7)
-		observe(1000, 100*time.Millisecond)
+		observe(2000, 100*time.Millisecond)
 		wantUsed(t, p, "after many fast responses", maxSize)
 
 		held[0].Observe(time.Millisecond, true)
@@ -99,19 +99,36 @@ func TestSizeFollowsTheResponses(t *testing.T) {
 	})
 }
 
-func TestUnusedPoolForgetsItsFastestResponse(t *testing.T) {
+func TestPoolGrowsAgainWhenTheBackendHasMoved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, held := fill(t)
 		held[0].Observe(time.Millisecond, false)
-		for _, s := range held {
+		enqueue(t, p, Tick, 50)
+		for range 100 {
+			held[0].Observe(500*time.Millisecond, false)
+		}
+		if p.mu.Lock(); p.used <= minSize {
+			t.Error("the pool has not grown")
+		}
+		p.mu.Unlock()
+	})
+}
+
+func TestUnusedPoolReturnsToItsLeastSize(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, held := fill(t)
+		last := p.NewSlot(time.Hour)
+		go last.Acquire(t.Context(), Tick)
+		synctest.Wait()
+		for range 4 {
+			held[0].Observe(time.Millisecond, false)
+		}
+		wantUsed(t, p, "in the first burst", minSize+1)
+		for _, s := range append(held, last) {
 			s.Release()
 		}
-		for _, s := range held {
-			s.Acquire(t.Context(), Tick)
-		}
-		enqueue(t, p, Tick, 1)
-		held[0].Observe(300*time.Millisecond, false)
-		wantUsed(t, p, "after a response of a farther backend", minSize+1)
+		enqueue(t, p, Tick, 50)
+		wantUsed(t, p, "in the next burst", minSize)
 	})
 }
 
@@ -136,7 +153,11 @@ func TestOnlyNodesWaitWhileTheBackendFails(t *testing.T) {
 		for _, step := range []Step{Finish, Call, Tick, Poll} {
 			enqueue(t, p, step, 1)
 		}
+		held[1].Observe(time.Millisecond, false)
 		held[0].Observe(time.Millisecond, true)
+		wantUsed(t, p, "after a failure beside a response", minSize)
+		time.Sleep(Timeout)
+		held[0].Observe(Timeout, true)
 		wantUsed(t, p, "after a failure", minSize+2)
 		enqueue(t, p, Call, 1)
 		wantUsed(t, p, "after another call", minSize+3)

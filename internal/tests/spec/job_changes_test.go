@@ -239,3 +239,18 @@ func TestClientWithoutJobsDoesNotPoll(t *testing.T) {
 		want(t, "reads", n.Calls("Result"), before)
 	})
 }
+
+func TestTakeoverFollowsAPauseThatEndsWithoutANotification(t *testing.T) {
+	withSite(t, func(s *site) {
+		s.servers[0].setFault("@job-changes", failWith(pawl.ErrDenied))
+		interrupted, stop := context.WithTimeout(s.ctx, time.Second)
+		defer stop()
+		s.operator.Schedule("job0", time.Hour).RunTick(interrupted, s.epoch, 0, s.noted("job0", hang))
+		wantIs(s, s.operator.PauseJob(s.ctx, "job0", "", ""), nil)
+		s.run(s.addServer(0), "job", 1, time.Hour, nothing)
+		s.until(6 * time.Minute)
+		wantIs(s, s.operator.ResumeJob(s.ctx, "job0"), nil)
+		time.Sleep(21 * time.Second)
+		s.wantRuns("job", 1, 0, 2)
+	})
+}

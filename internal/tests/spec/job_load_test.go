@@ -3,6 +3,8 @@ package spec
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -259,4 +261,45 @@ func TestRequestsOfAnOrdinaryTick(t *testing.T) {
 			}
 		})
 	}
+}
+
+// Neither a refusal within the process nor a near shard makes the other responses count as slow.
+func TestUnevenLatencyDoesNotHoldAClientBack(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	var mu sync.Mutex
+	for name, latency := range map[string]func(name string) time.Duration{
+		"a near shard": func(name string) time.Duration {
+			if strings.Contains(name, "job1@") || strings.HasSuffix(name, "job1") {
+				return 0
+			}
+			return 250 * time.Millisecond
+		},
+		"20 to 400 ms": func(string) time.Duration {
+			mu.Lock()
+			defer mu.Unlock()
+			return time.Duration(20+random.IntN(380)) * time.Millisecond
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withSite(t, func(s *site) {
+				p := s.addServer(0)
+				p.fault.Store(new(func(ctx context.Context, name string) error { return workFor(latency(name))(ctx, nil) }))
+				s.run(p, "job", 500, time.Minute, nothing)
+				s.until(2*time.Minute + 30*time.Second)
+				s.wantRuns("job", 500, 2*time.Minute, 1)
+			})
+		})
+	}
+}
+
+func TestPollsOfASilentShardDoNotStopOthers(t *testing.T) {
+	withSite(t, func(s *site) {
+		p := s.addServer(0)
+		s.run(p, "failed", 100, day, nothing)
+		check := s.keepServing(p)
+		s.until(time.Minute)
+		p.setFault("failed", hangs)
+		s.until(7 * time.Minute) // They check their histories after five minutes.
+		check()
+	})
 }

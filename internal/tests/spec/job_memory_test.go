@@ -217,18 +217,25 @@ func TestFailedTickWithoutRoomInTheHistoryIsTooOld(t *testing.T) {
 	})
 }
 
-func TestRecordedRunWithoutAnOutcomeIsNotShownAsWaiting(t *testing.T) {
-	withFleet(t, func(t *testing.T, f *fleet) {
-		errFull := errors.New("OOM command not allowed")
-		err := f.call(pawl.ScheduleOptions{}, 0, func(_ context.Context, n *jobNode) error {
-			n.onHistory(func(context.Context) error { return errFull })
-			return nil
-		})
-		wantIs(t, err, pawl.ErrUnknown)
-		wantText(t, err, "the tick is recorded", errFull.Error())
+func TestRecordShowsTheEndOfARunThatTheHistoryLacks(t *testing.T) {
+	for outcome, result := range map[string]error{"succeeded": nil, "died": errNoPaper} {
+		withFleet(t, func(t *testing.T, f *fleet) {
+			errFull := errors.New("OOM command not allowed")
+			err := f.call(pawl.ScheduleOptions{}, 0, func(_ context.Context, n *jobNode) error {
+				n.onHistory(func(context.Context) error { return errFull })
+				return result
+			})
+			wantIs(t, err, pawl.ErrUnknown)
+			wantText(t, err, "the tick is recorded", errFull.Error())
 
-		tick := f.rerunnable()[0]
-		want(t, "a takeover is expected", tick.NextAttempt, time.Time{})
-		want(t, "the details", watch.TickDetails(&tick), "the run has ended, but its node could not store the outcome")
-	})
+			f.wantRecent("0#1 " + outcome)
+			for _, tick := range f.rerunnable() {
+				want(t, "a takeover is expected", tick.NextAttempt, time.Time{})
+				want(t, "the details", watch.TickDetails(&tick), "the run has ended, but its node could not store the outcome")
+			}
+			f.until("1h")
+			wantIs(t, f.call(pawl.ScheduleOptions{}, 0, succeed), nil)
+			f.wantRecent("1#1 succeeded, 0#1 " + outcome)
+		})
+	}
 }

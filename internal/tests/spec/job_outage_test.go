@@ -348,3 +348,36 @@ func TestLateRecordsSendFewRequestsAndEndWithTheirWindow(t *testing.T) {
 		}
 	})
 }
+
+// The node of the runs is far away and has few connections, and the one that waits is near.
+func TestHundredsOfRunsThatEndInAnOutageAreNotRepeated(t *testing.T) {
+	withSite(t, func(s *site) {
+		const jobs = 500
+		far, near := s.addServer(10), s.addServer(0)
+		s.run(far, "job", jobs, time.Hour, takes(10*time.Second))
+		s.until(time.Second)
+		s.run(near, "job", jobs, time.Hour, nothing)
+		s.until(4 * time.Second)
+		far.roundTrip.Store(int64(100 * time.Millisecond))
+		s.outage("refusing", 5*time.Second, 45*time.Second, far, near)
+		s.until(3 * time.Minute)
+		s.wantRuns("job", jobs, 0, 1)
+	})
+}
+
+func TestRecordedOnceIsNoLongerInDoubt(t *testing.T) {
+	withSite(t, func(s *site) {
+		first, second := s.addServer(0), s.addServer(0)
+		once := func(p *server, work time.Duration) {
+			_, err := pawl.Once(s.ctx, p.locks, "key", time.Second, func(ctx context.Context) (int, error) { return 1, takes(work)(ctx) })
+			wantIs(s, err, nil)
+		}
+		s.jobs.Go(func() { once(first, 20*time.Second) })
+		s.outage("refusing", 2*time.Second, 15*time.Second, second)
+		s.until(time.Second)
+		once(second, 0)
+		s.until(25 * time.Second)
+		once(second, 0)
+		want(s, "the time", time.Since(s.epoch), 25*time.Second)
+	})
+}

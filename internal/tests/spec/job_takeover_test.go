@@ -287,3 +287,20 @@ func TestUndoneEditDropsNoTick(t *testing.T) {
 		f.wantRecent("")
 	})
 }
+
+// The plan's Next takes some time, so the retry can become due between two steps of a poll.
+func TestRetryIsNotLostDuringAPoll(t *testing.T) {
+	for delay := time.Microsecond; delay < 200*time.Microsecond; delay += time.Microsecond {
+		withFleet(t, func(t *testing.T, f *fleet) {
+			n := f.add(pawl.Options{})
+			n.plan = planFunc(func(t time.Time) time.Time {
+				time.Sleep(time.Microsecond)
+				return t.Truncate(4 * time.Minute).Add(4 * time.Minute)
+			})
+			fn, calls := counted(failJob)
+			n.run(pawl.ScheduleOptions{Retries: 1, RetryDelay: delay}, fn)
+			f.until("7m")
+			wantCalls(t, calls, 2)
+		})
+	}
+}
