@@ -155,12 +155,11 @@ func (c *Client) notifyNodes(ctx context.Context, job string) error {
 // callers of c that are waiting for that mutex.
 func (c *Client) addChange(ctx context.Context, job string) error {
 	c.unsentChanges.add(map[string]bool{job: true})
-	locks := c.client(Options{TTL: changesLockTTL, Span: maxSpan, Holder: c.opts.Holder, Logger: c.opts.Logger})
-	l, err := locks.Mutex(jobname.ChangesMutex).obtain(ctx, modeWait)
+	unlock, err := c.lockAsOperator(ctx, jobname.ChangesMutex)
+	defer unlock()
 	if err != nil {
 		return err
 	}
-	defer c.tasks.Go(func() { l.abort() }) // ctx would not bound it.
 
 	jobs := c.unsentChanges.takeWith(job)
 	if jobs == nil { // An earlier holder has written it.
@@ -179,4 +178,15 @@ func (c *Client) addChange(ctx context.Context, job string) error {
 		c.unsentChanges.add(jobs)
 	}
 	return err
+}
+
+// lockAsOperator acquires a mutex that guards an entry, without the caller's options and hooks. unlock is never nil. It
+// releases in the background, since ctx would not bound that.
+func (c *Client) lockAsOperator(ctx context.Context, name string) (unlock func(), err error) {
+	locks := c.client(Options{TTL: changesLockTTL, Span: maxSpan, Holder: c.opts.Holder, Logger: c.opts.Logger})
+	l, err := locks.Mutex(name).obtain(ctx, modeWait)
+	if err != nil {
+		return func() {}, err
+	}
+	return func() { c.tasks.Go(func() { l.abort() }) }, nil
 }

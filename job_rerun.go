@@ -1,189 +1,240 @@
 package pawl
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/pawl-lock/pawl/internal/client/history"
 	"github.com/pawl-lock/pawl/internal/client/jobname"
-	"github.com/pawl-lock/pawl/internal/client/plan"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/drivers/forwrite"
 )
 
-// This file has an operator's request for a rerun. The nodes serve it in job_idle.go, and RunTick in job_runtick.go.
+// This file has an operator's actions on ticks: requests for reruns, and dismissals. job_select.go says which ticks they
+// apply to. The nodes serve a request in job_idle.go, and RunTick in job_runtick.go.
 
-// RerunJob requests one more run of a tick in [Job.RerunnableTicks]. tick and attempt are those of that list, so any
-// number of requests for one failure give one run. It does not wait for that run. A tick that has succeeded is refused,
-// unless its record was deleted with [Client.DeleteResult].
-//
-// One node in [Schedule.Run] starts the rerun with the same [Tick] within about 10 s, or else when no tick is due and the
-// job's mutex is free. A call of [Schedule.RunTick] for that tick starts it too.
-// If the failed run is [JobRun.Abandoned] or has died, it may still be executing, and the rerun may overlap it.
-//
-// RerunJob returns [ErrNotHeld] if the job has no history, [ErrInvalid] with the reason if that attempt cannot be rerun,
-// and [errors.ErrUnsupported] on a backend without a history. ctx bounds the call, which can be repeated after any error.
+// TickSelection says which ticks of a job an action applies to. It needs either Tick or All.
+type TickSelection struct {
+	Tick time.Time
+	All  bool // every outstanding tick. DismissTicks also takes the other ticks with a request
+
+	// Attempt limits the action to the ticks whose last attempt has this number, which is 0 for a skipped one. Default: any.
+	Attempt *int
+
+	// Succeeded lets RerunTicks run Tick again although it has succeeded, as after a bug. That happens once: a further
+	// call adds no run, unless Attempt names the attempt of the repeat.
+	Succeeded bool
+
+	// DryRun returns what the action would, and changes nothing.
+	DryRun bool
+}
+
+// RerunJob is [Client.RerunTicks] for one tick of [Job.RerunnableTicks]. tick and attempt are those of that list, so any
+// number of requests for one failure give one run.
 func (c *Client) RerunJob(ctx context.Context, name string, tick time.Time, attempt int) error {
-	ctx = forwrite.Context(ctx)
-	o := c.begin(ctx, "rerun job", name)
+	_, err := c.RerunTicks(ctx, name, TickSelection{Tick: tick, Attempt: &attempt})
+	return err
+}
+
+// RerunTicks requests one more run of the selected ticks of a job. It returns the last attempt of each, the oldest tick
+// first, and does not wait for those runs. [JobRun.RerunRequested] is set unless the tick needs no further request: it is
+// being run, or its repeat has happened. To repair all jobs with a prefix, call it for each of [Client.Jobs].
+//
+// One node in [Schedule.Run] starts a rerun with the same [Tick] within about 10 s, or else when no tick is due and the
+// job's mutex is free. A call of [Schedule.RunTick] for that tick starts it too. A request lapses if no node serves it for
+// 30 ticks. If the failed run is [JobRun.Abandoned] or has died, it may still be executing, and the rerun may overlap it.
+//
+// RerunTicks returns [ErrNotHeld] if the job has no history, [ErrInvalid] with the reason if the job is paused or Tick
+// cannot be rerun, and [errors.ErrUnsupported] on a backend without a history. ctx bounds the call, which can be repeated
+// after any error.
+func (c *Client) RerunTicks(ctx context.Context, name string, s TickSelection) ([]JobRun, error) {
+	return c.changeTicks(ctx, "rerun job", name, s, (*tickChange).rerun)
+}
+
+// DismissTicks withdraws the requests for the selected ticks whose reruns have not started, and accepts the loss of those
+// that are outstanding. No node retries a dismissed tick. It stays in [Job.RerunnableTicks], and can be rerun by its time.
+//
+// DismissTicks also works during a pause, and stops no run. It returns what [Client.RerunTicks] does, and fails likewise.
+func (c *Client) DismissTicks(ctx context.Context, name string, s TickSelection) ([]JobRun, error) {
+	if s.Succeeded {
+		return nil, invalid("dismiss ticks of job %q: TickSelection.Succeeded applies only to a rerun", name)
+	}
+	return c.changeTicks(ctx, "dismiss ticks of job", name, s, (*tickChange).dismiss)
+}
+
+// tickChange is one call of RerunTicks or DismissTicks.
+type tickChange struct {
+	TickSelection
+	store   jobStore
+	entries *history.Entries // with the changes so far
+	now     time.Time
+	denied  error // of the operators' mutex
+
+	ticks    []history.Status              // those that are selected, before the change
+	requests map[time.Time]history.Request // to write to the entries of single ticks
+	isNews   bool                          // for the nodes
+}
+
+// changeTicks reads a job's entries, lets apply change them, and writes them back. It holds a mutex meanwhile, or two
+// operators could undo each other's changes.
+func (c *Client) changeTicks(ctx context.Context, op, name string, s TickSelection,
+	apply func(*tickChange, context.Context) error) ([]JobRun, error) {
+	ctx, name = forwrite.Context(ctx), strings.Clone(name)
+	o := c.begin(ctx, op, name)
 	store, err := c.openJob(name)
-	if err != nil {
-		return err
-	}
-	if err := checkJobName(name); err != nil {
-		return err
+	if err := cmp.Or(err, checkJobName(name), s.check(op, name)); err != nil {
+		return nil, err
 	}
 
-	entries, err := store.entries(ctx, tick)
-	if err != nil {
-		return o.wrap(err)
-	}
-	h := &entries.History
-	if h.Version == 0 {
-		return errNoJob(name)
-	}
-
-	unrecorded, unreported, err := store.checkRecord(ctx, h, tick)
-	if err != nil {
-		return o.wrap(err)
-	}
-	if unreported {
-		return invalid("job %q cannot be rerun: a node has run the tick %s, but could not report that. %s", name,
-			plan.Format(tick), deleteFirst)
-	}
-	if unrecorded {
-		h.AllowRerun(tick, 1)
-	}
-
-	request := history.Request{Tick: tick.UTC(), Attempt: attempt}
-	if refusal := refuseRerun(entries, request, time.Now()); refusal != "" {
-		return invalid("job %q cannot be rerun: %s", name, refusal)
-	}
-	if unrecorded {
-		if err := store.allowRerun(ctx, tick); err != nil {
-			return o.wrap(err)
+	change := &tickChange{TickSelection: s, store: store, requests: map[time.Time]history.Request{}}
+	if !s.DryRun {
+		unlock, err := c.lockAsOperator(ctx, jobname.ChangesMutex+":"+name)
+		defer unlock()
+		switch {
+		case err == nil, driverkit.IsAny(err, ErrDenied, errors.ErrUnsupported):
+			change.denied = err
+		case driverkit.Permanent(err):
+			return nil, o.wrap(err)
+		default: // The outcome of that request is not the action's.
+			return nil, o.wrap(withCause(ctx, errors.New(err.Error())))
 		}
 	}
 
-	// A node reads the first entry of each tick only when the second has changed.
-	if err := store.putRequest(ctx, store.requestName(tick), request, h.Retention(time.Now())); err != nil {
-		return o.wrap(err)
+	if err := change.read(ctx); err != nil {
+		return nil, o.wrap(err)
 	}
-	if err := store.putRequest(ctx, jobname.LastRequest.Of(name), request, h.Retention(time.Now())); err != nil {
-		return o.wrap(err)
+	if change.entries.History.Version == 0 {
+		return nil, errNoJob(name)
 	}
-	return o.wrap(c.notifyNodes(ctx, name))
+	if err := apply(change, ctx); err != nil {
+		if refusal, ok := errors.AsType[*history.Refusal](err); ok {
+			return nil, invalid("job %q %w", name, refusal)
+		}
+		return nil, o.wrap(err)
+	}
+
+	if len(change.ticks) > 0 && !s.DryRun {
+		err = change.write(ctx)
+	}
+	if err == nil && change.isNews && !s.DryRun {
+		err = c.notifyNodes(ctx, name)
+	}
+	if err != nil {
+		return nil, o.wrap(err)
+	}
+	return change.result(), nil
 }
 
-const deleteFirst = "To run it again, first delete its record with 'pawl delete-result --tick' or DeleteResult"
-
-// checkRecord reads the record of tick where h may be wrong about it. missing means that the tick can be rerun although h
-// does not show that, and unreported that it was run although h shows it as skipped.
-func (s jobStore) checkRecord(ctx context.Context, h *history.History, tick time.Time) (missing, unreported bool, err error) {
-	last := h.Status(tick, time.Now())
-	presumedSkipped := last.Skip == history.Missed || last.Skip == history.Edited
-	if !presumedSkipped && !mayLackRecord(h, last) {
-		return false, false, nil
-	}
-
-	record, err := s.result(ctx, jobname.OfClaim(s.name, tick, 0))
-	if errors.Is(err, ErrNotHeld) {
-		return !presumedSkipped, false, nil
-	}
-	return false, presumedSkipped && !hasMark(record.Value, skipMark), err
-}
-
-// mayLackRecord reports whether a tick can be rerun if it has no record, although h does not show it as rerunnable.
-func mayLackRecord(h *history.History, last history.Status) bool {
-	if last.Outcome == history.Unknown {
-		return !last.Tick.IsZero() && last.Tick.Equal(h.TickBeforeJob())
-	}
-	neverRecorded := h.Starts(last.Run) > 0
-	mayHaveExpired := false
-	for _, l := range h.Lifetimes() {
-		mayHaveExpired = mayHaveExpired || l.Has(last.Tick) && time.Since(last.Tick) >= l.Keep
-	}
-	return last.Outcome == history.Succeeded && !last.Rerunnable && !neverRecorded && !mayHaveExpired
-}
-
-// refuseRerun says why request cannot be served, or returns "".
-func refuseRerun(e *history.Entries, request history.Request, now time.Time) string {
-	h, tick := &e.History, plan.Format(request.Tick)
-	last := h.Status(request.Tick, now)
+func (s TickSelection) check(op, name string) error {
 	switch {
-	case e.Pause.Active:
-		return "it is paused, so resume it first"
-	case h.Caller == history.ByTry:
-		return "another scheduler starts it, through a wrapper that cannot repeat a tick"
-	case last.Rerunnable && request.Attempt == last.Attempt:
-		return ""
-	case last.Rerunnable:
-		return fmt.Sprintf("the request is for attempt %d of the tick %s, but the last one is attempt %d", request.Attempt,
-			tick, last.Attempt)
-	case last.Outcome == history.Running:
-		return fmt.Sprintf("attempt %d of the tick %s is running", last.Attempt, tick)
-	case request.Tick.After(now):
-		return fmt.Sprintf("the tick %s is not due yet", tick)
-	case now.Sub(request.Tick) >= h.Keep(nil, request.Tick), last.Attempt > 0 && last.Outcome != history.Succeeded:
-		return fmt.Sprintf("the tick %s is too old: a job remembers a tick for %d further ticks and an hour", tick,
-			history.RememberedTicks)
-	case last.Outcome != history.Succeeded && h.States.MayHaveDropped(request.Tick):
-		return fmt.Sprintf("the tick %s is too old: the job's history has room only for the ticks from %s on", tick,
-			plan.Format(h.States[0].Tick))
-	case last.Outcome == history.Succeeded:
-		return fmt.Sprintf("the tick %s has succeeded. %s", tick, deleteFirst)
-	case last.Pending:
-		return fmt.Sprintf("no node has started or skipped a tick since %s, so start one first", plan.Format(h.Pending))
+	case s.All == !s.Tick.IsZero():
+		return invalid("%s %q: select either one tick or all", op, name)
+	case s.All && s.Succeeded:
+		return invalid("%s %q: a tick that has succeeded must be named by its time", op, name)
 	}
-	return fmt.Sprintf("it remembers no failed or skipped tick at %s. That is no tick, or one that has succeeded. %s", tick,
-		deleteFirst)
+	return nil
 }
 
-func (s jobStore) putRequest(ctx context.Context, name string, request history.Request, keep time.Duration) error {
-	value, err := s.read(ctx, name)
+func (c *tickChange) read(ctx context.Context) (err error) {
+	var only []time.Time
+	if !c.All {
+		c.Tick = c.Tick.UTC()
+		only = append(only, c.Tick)
+	}
+	c.entries, err = c.store.entries(ctx, only...)
+	c.now = time.Now()
+	if err == nil {
+		c.entries.Actions.Prune(&c.entries.History, c.now)
+	}
+	return err
+}
+
+func (c *tickChange) rerun(ctx context.Context) error {
+	extra, err := c.selectToRerun(ctx)
 	if err != nil {
 		return err
 	}
-	return s.replace(ctx, name, value, history.DecodeRequest(value).Version, request, keep)
-}
+	actions := &c.entries.Actions
+	if extra != nil {
+		if c.denied != nil { // No node looks for such a request unless it is notified.
+			return fmt.Errorf("this request needs the names that begin with %s: %w", jobname.Changes, c.denied)
+		}
+		actions.AddExtra(*extra)
+	}
 
-// allowRerun notes in the history that tick has no record, so that the nodes expect a request for it. The write loses to
-// that of a node, so it is repeated until it is read back.
-func (s jobStore) allowRerun(ctx context.Context, tick time.Time) error {
-	const maxWrites = 10
-	for range maxWrites {
-		h, err := s.history(ctx)
-		if err != nil {
-			return err
-		}
-		h.Remember(nil, time.Now())
-		if h.Version == 0 || h.Caller == history.ByTry || time.Since(tick) >= h.Keep(nil, tick) {
-			return nil
-		}
-		attempts := 1
-		if h.Status(tick, time.Now()).Outcome == history.Unknown && !tick.Equal(h.TickBeforeJob()) {
-			attempts, err = s.recordedAttempts(ctx, tick)
-		}
-		if err != nil || !h.AllowRerun(tick, attempts) {
-			return err
-		}
-		if err := s.write(ctx, jobname.History.Of(s.name), h.Version+otherStep, &h, h.Retention(time.Now())); err != nil {
-			return err
+	for _, s := range c.ticks {
+		isExtra := c.Succeeded || s.Skip == history.BeforeJob || s.Outcome == history.Succeeded && s.IsRequested()
+		isUnderWay := !s.Rerunnable || c.All && s.AwaitsTakeover
+		if !isExtra && !isUnderWay {
+			actions.AddRequest(s)
+			c.setRequest(s.Tick, history.Request{Tick: s.Tick, Attempt: s.Attempt})
 		}
 	}
-	return fmt.Errorf("its history has no room for the tick %s, or keeps changing (%w)", plan.Format(tick), ErrUnavailable)
+	c.isNews = len(c.ticks) > 0
+	return nil
 }
 
-// recordedAttempts returns the last of the first attempts of tick that is recorded as a rerun, or 1. A history that has
-// lost its states does not show them.
-func (s jobStore) recordedAttempts(ctx context.Context, tick time.Time) (int, error) {
-	const searched = 10
-	for attempt := searched; attempt > 1; attempt-- {
-		_, err := s.result(ctx, jobname.OfClaim(s.name, tick, attempt))
-		if !errors.Is(err, ErrNotHeld) {
-			return attempt, err
+func (c *tickChange) dismiss(ctx context.Context) error {
+	if err := c.selectToDismiss(ctx); err != nil {
+		return err
+	}
+	for _, s := range c.ticks {
+		if s.IsRequested() {
+			c.entries.Actions.Withdraw(s)
+			c.setRequest(s.Tick, history.Request{})
+		}
+		if s.Outstanding {
+			c.entries.Actions.Dismiss(s)
 		}
 	}
-	return 1, nil
+	return nil
+}
+
+// setRequest replaces the request for tick.
+func (c *tickChange) setRequest(tick time.Time, r history.Request) {
+	r.Version = c.now.UnixMicro()
+	c.requests[tick] = r
+	c.entries.Requests = append(slices.DeleteFunc(c.entries.Requests, func(o history.Request) bool { return o.Tick.Equal(tick) }), r)
+}
+
+// write stores the changes. The actions come last, since they make the nodes read the requests.
+func (c *tickChange) write(ctx context.Context) error {
+	keep := c.entries.History.Retention(c.now)
+	errs := make([]error, len(c.ticks))
+	c.store.slot.Each(ctx, len(c.ticks), func(i int) {
+		if request, ok := c.requests[c.ticks[i].Tick]; ok {
+			errs[i] = c.store.put(ctx, c.store.requestName(c.ticks[i].Tick), request, keep)
+		}
+	})
+	if err := cmp.Or(errs...); err != nil {
+		return err
+	}
+
+	actions := c.entries.Actions
+	for _, r := range actions.Extra {
+		keep = max(keep, r.Until.Sub(c.now))
+	}
+	if len(actions.Dismissed) > 0 { // The history does not forget their ticks.
+		keep = pauseRetention
+	}
+	return c.store.put(ctx, jobname.Actions.Of(c.store.name), actions, keep)
+}
+
+// result returns the selected ticks as they are after the change.
+func (c *tickChange) result() []JobRun {
+	job := &storedJob{c.entries, c.now}
+	var runs []JobRun
+	for _, before := range c.ticks {
+		s := c.entries.Status(before.Tick, c.now)
+		if s.Outcome == history.Unknown { // Only its record or a request has shown it.
+			s.Run = before.Run
+		}
+		runs = append(runs, job.tick(s))
+	}
+	return runs
 }

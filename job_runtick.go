@@ -13,7 +13,6 @@ import (
 	"github.com/pawl-lock/pawl/internal/client/holdsonly"
 	"github.com/pawl-lock/pawl/internal/client/jobname"
 	"github.com/pawl-lock/pawl/internal/client/plan"
-	"github.com/pawl-lock/pawl/internal/client/slots"
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/task"
 )
@@ -57,8 +56,10 @@ func (s *Schedule) RunTick(ctx context.Context, tick time.Time, wait time.Durati
 	if process.SawOutage {
 		s.client.doubtfulRuns.onFailure("")
 	}
-	s.slot.Acquire(ctx, slots.Call)
 	defer s.slot.Release()
+	if err := s.acquireForCall(ctx); err != nil {
+		return err
+	}
 	if err := s.checkTick(ctx, tick); err != nil {
 		return err
 	}
@@ -153,9 +154,7 @@ func (c *tickCall) await(ctx context.Context) (*Turn, error) {
 	var changingSince time.Time
 	previous := &TickError{}
 	for tries := 0; ; tries++ {
-		c.schedule.slot.Acquire(ctx, slots.Call)
 		turn, err := c.try(ctx)
-		c.schedule.slot.Release()
 		if err == nil || ctx.Err() != nil {
 			return turn, err
 		}
@@ -212,6 +211,10 @@ func endsBefore(ctx context.Context, t driver.Instant) bool {
 
 // try acquires the tick or a rerun of it, without waiting.
 func (c *tickCall) try(ctx context.Context) (*Turn, error) {
+	defer c.schedule.slot.Release()
+	if err := c.schedule.acquireForCall(ctx); err != nil {
+		return nil, err
+	}
 	if !plan.Has(c.schedule.plan, c.claim.Tick) {
 		return c.tryAgain(ctx, nil)
 	}
@@ -239,7 +242,7 @@ func (c *tickCall) tryAgain(ctx context.Context, tooOld *TickError) (*Turn, erro
 		rules.Retries = 0
 	}
 	d := rules.Again(time.Now(), tick, entries)
-	last := entries.History.Status(tick, time.Now())
+	last := entries.Status(tick, time.Now())
 	if d.Action != due.Run && d.Reason != due.Running && c.anyRerun && !c.sawRun {
 		d = cmp.Or(rules.FirstRequested(time.Now(), entries), d)
 	}

@@ -205,7 +205,7 @@ func (s jobStore) entries(ctx context.Context, ticks ...time.Time) (*history.Ent
 		return nil, err
 	}
 	e := &history.Entries{History: h}
-	e.Request, err = s.request(ctx, jobname.LastRequest.Of(s.name))
+	e.Actions, err = s.actions(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -222,19 +222,23 @@ func (s jobStore) pause(ctx context.Context) (history.Pause, error) {
 	return history.DecodePause(value), err
 }
 
+func (s jobStore) actions(ctx context.Context) (history.Actions, error) {
+	value, err := s.read(ctx, jobname.Actions.Of(s.name))
+	return history.DecodeActions(value), err
+}
+
 func (s jobStore) request(ctx context.Context, name string) (history.Request, error) {
 	value, err := s.read(ctx, name)
 	return history.DecodeRequest(value), err
 }
 
-// requests reads the Requests of e for the given ticks, or else for all that can be rerun. Each tick has an entry of its
-// own, so that two operators cannot overwrite each other's requests.
+// requests reads the Requests of e for the given ticks, or else for all that can be rerun.
 func (s jobStore) requests(ctx context.Context, e *history.Entries, ticks ...time.Time) ([]history.Request, error) {
-	if e.Request.Version == 0 { // None was made.
+	if e.Actions.Version == 0 { // None was made.
 		return nil, nil
 	}
 	if len(ticks) == 0 {
-		for _, s := range e.History.Rerunnable(time.Now()) {
+		for _, s := range e.Rerunnable(time.Now()) {
 			ticks = append(ticks, s.Tick)
 		}
 		if run := e.History.Running; run != nil { // A takeover may end with the attempt that a request names.
@@ -263,8 +267,8 @@ func (s jobStore) decode(ctx context.Context, job *listedJob) (*history.Entries,
 		return nil, err
 	}
 	e := &history.Entries{History: h, Pause: history.DecodePause(job.values[jobname.Pause]),
-		Request: history.DecodeRequest(job.values[jobname.LastRequest])}
-	if e.Request.Version > 0 {
+		Actions: history.DecodeActions(job.values[jobname.Actions])}
+	if e.Actions.Version > 0 {
 		e.Requests = job.requests
 	}
 	return e, nil

@@ -10,7 +10,6 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/client/due"
 	"github.com/pawl-lock/pawl/internal/client/history"
-	"github.com/pawl-lock/pawl/internal/client/slots"
 )
 
 // This file has Schedule.Try, for callers that get each tick from a scheduler in their process.
@@ -36,8 +35,10 @@ func (s *Schedule) Try(ctx context.Context, tick time.Time) (*Turn, error) {
 	s = s.forCall(history.ByTry, s.plan, time.Local)
 	s.rules.Attempts = math.MaxInt
 	s.rules.Retries = 0
-	s.slot.Acquire(ctx, slots.Call)
 	defer s.slot.Release()
+	if err := s.acquireForCall(ctx); err != nil {
+		return nil, err
+	}
 	turn, err := s.admit(ctx, &recorder{schedule: s}, due.Claim{Tick: tick})
 	if refusal, ok := err.(*TickError); ok && refusal.held != nil {
 		return nil, refusal.held

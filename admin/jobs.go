@@ -108,8 +108,8 @@ func (s *pageData) jobDetails(j *watch.Job) g.Node {
 		return nodes{attr("title", j.Latest.Error), bold(j.Latest.Outcome), text(": " + watch.Abbreviate(j.Latest.Error))}
 	case j.Rerunnable != nil && j.Rerunnable.Skipped > 0:
 		return text("the latest tick was skipped")
-	case j.OpenTicks() > 0:
-		return text(fmt.Sprint("ticks that can be rerun: ", j.OpenTicks()))
+	case len(j.OutstandingTicks()) > 0:
+		return text(fmt.Sprint("ticks that can be rerun: ", len(j.OutstandingTicks())))
 	case j.LastFailure != nil:
 		return nodes{text("last failure "), s.Ago(j.LastFailure.Started.Add(j.LastFailure.Duration)), text(" ago")}
 	}

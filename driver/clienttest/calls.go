@@ -147,6 +147,10 @@ var exportedCalls = []exportedCall{
 		func(s *subject) error { return s.ResumeJob(s.ctx, s.name) }},
 	{"Client.RerunJob", writes, storesResults, driver.Once, nil,
 		func(s *subject) error { return s.RerunJob(s.ctx, s.name, time.Now().Truncate(hourly), 1) }},
+	{"Client.RerunTicks", writes, storesResults, driver.Once, nil,
+		func(s *subject) error { return errOf(s.RerunTicks(s.ctx, s.name, pawl.TickSelection{All: true})) }},
+	{"Client.DismissTicks", writes, storesResults, driver.Once, nil,
+		func(s *subject) error { return errOf(s.DismissTicks(s.ctx, s.name, pawl.TickSelection{All: true})) }},
 	{"Client.DeleteJob", writes, storesResults, driver.Once, nil,
 		func(s *subject) error { return s.DeleteJob(s.ctx, s.name) }},
 }

@@ -15,17 +15,17 @@ const maxRetryDelay = time.Hour
 
 // Again decides about a tick that was run or skipped. A Wait is for the delay of a retry.
 func (r Rules) Again(now, tick time.Time, e *history.Entries) Decision {
-	s := e.History.Status(tick, now)
+	s := e.Status(tick, now)
 	nextDue, retryAt := r.nextDue(tick), r.retryAt(s.Run)
 	isLatest := now.Before(nextDue)
 	mayOverlap := func(o history.Run) bool { return o.Abandoned && o.Tick.Equal(tick) }
 	switch {
 	case e.Pause.Active:
-	case e.Requested(s, now):
+	case s.IsRequested():
 		return Decision{Action: Run, Tick: tick, Rerun: s.Attempt + 1, Requested: true}
 	case s.Rerun > 0 && s.AwaitsTakeover && (isLatest || s.Requested):
 		return Decision{Action: Run, Tick: tick, Rerun: s.Rerun, Requested: s.Requested}
-	case !isLatest, s.Superseded, !r.HasRetry(s.Run), slices.ContainsFunc(e.History.Ended(), mayOverlap):
+	case !isLatest, s.Superseded, s.Dismissed, !r.HasRetry(s.Run), slices.ContainsFunc(e.History.Ended(), mayOverlap):
 	case r.RetryDelay == 0 || !now.Before(retryAt):
 		return Decision{Action: Run, Tick: tick, Rerun: s.Attempt + 1}
 	case retryAt.Before(nextDue):

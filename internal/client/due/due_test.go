@@ -84,7 +84,7 @@ func TestDecisions(t *testing.T) {
 	var none history.History
 	record := Record{Tick: at(3), Next: at(27)}
 	paused := history.Pause{Active: true}
-	request := history.Request{Tick: at(3), Attempt: 1}
+	request := history.Request{Version: 1, Tick: at(3), Attempt: 1}
 	attempt := func(n int, r history.Run) history.Run { r.Attempt, r.Rerun = n, n; return r }
 
 	start := func(r Rules, now float64, h history.History, earlier Record) Decision {
@@ -96,7 +96,7 @@ func TestDecisions(t *testing.T) {
 		return r.Again(at(now), at(3), &e)
 	}
 	var unasked history.Entries
-	asked := history.Entries{Request: request}
+	asked := history.Entries{Actions: history.Actions{Request: request}}
 
 	for _, c := range []struct {
 		situation string
@@ -141,7 +141,7 @@ func TestDecisions(t *testing.T) {
 		{"request, its node has died", again(plain, 4, attempt(2, death), asked), "run 3 as attempt 2"},
 		{"request, lapsed", again(jittered, 27, failure, asked), "skip 3: failed"},
 		{"request, success reported late", again(plain, 4, success, asked), "skip 3: succeeded"},
-		{"request, paused", again(plain, 4, failure, history.Entries{Request: request, Pause: paused}), "skip 3: failed"},
+		{"request, paused", again(plain, 4, failure, history.Entries{Actions: history.Actions{Request: request}, Pause: paused}), "skip 3: failed"},
 	} {
 		if got := describe(c.got); got != c.want {
 			t.Errorf("%s: got %q, want %q", c.situation, got, c.want)

@@ -18,7 +18,7 @@ func (r Rules) Idle(now time.Time, e *history.Entries, seenRunning time.Time) []
 	}
 
 	var decisions []Decision
-	for _, last := range e.History.Rerunnable(now) {
+	for _, last := range e.Rerunnable(now) {
 		d := r.Again(now, last.Tick, e)
 		switch {
 		case d.Action != Skip:
@@ -84,7 +84,7 @@ func awaitsReport(now time.Time, h *history.History, latest time.Time) bool {
 func (r Rules) NextPoll(now time.Time, e history.Entries, latest time.Time, isNotified bool) (at time.Time) {
 	awaitsOperator := r.ExpectsRun(now, e, latest) || !e.History.LatestRerunnable(now).IsZero()
 	// A takeover lapses at the next tick, so it must not depend on the operator who ends the pause.
-	awaitsTakeover := slices.ContainsFunc(e.History.Rerunnable(now), func(s history.Status) bool { return s.AwaitsTakeover })
+	awaitsTakeover := slices.ContainsFunc(e.Rerunnable(now), func(s history.Status) bool { return s.AwaitsTakeover })
 	if awaitsReport(now, &e.History, latest) || awaitsTakeover || awaitsOperator && !isNotified {
 		at = now.Add(PollInterval)
 	}

@@ -3,7 +3,6 @@ package history
 import (
 	"encoding/json"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -18,23 +17,6 @@ const versionDigits = 19
 // ErrDamaged is the error of a history that cannot be decoded.
 var ErrDamaged = fmt.Errorf("its history is damaged: delete it with DeleteJob or pawl job --delete (%w)", driver.ErrInvalid)
 
-// Entries is all that is stored about a job, apart from its locks and the records of its ticks.
-type Entries struct {
-	History History
-	Pause   Pause
-	Request Request // the last one that was made
-
-	// Requests has the last request for each rerunnable tick, as far as they were read. Unlike Request, they
-	// outlast the next tick.
-	Requests []Request
-}
-
-// Requested reports whether a request for the rerun of a tick waits for a node.
-func (e *Entries) Requested(s Status, now time.Time) bool {
-	names := func(r Request) bool { return r.Tick.Equal(s.Tick) && r.Attempt == s.Attempt }
-	return s.Rerunnable && (slices.ContainsFunc(e.Requests, names) || names(e.Request) && s.Tick.Equal(e.History.LatestRerunnable(now)))
-}
-
 // OverdueRetention returns the time from now until a week after the run of the tick next must have started. A job without
 // nodes is overdue during that week.
 func OverdueRetention(now, next time.Time, jitter time.Duration) time.Duration {
@@ -43,11 +25,13 @@ func OverdueRetention(now, next time.Time, jitter time.Duration) time.Duration {
 }
 
 // Retention returns how long h is kept from now: for its OverdueRetention, and while it remembers a tick that can be rerun.
-// The run in progress counts too, since its node may die.
+// An outstanding one is kept for as long as a tick of today would be. The run in progress counts too: its node may die.
 func (h *History) Retention(now time.Time) time.Duration {
 	keep := OverdueRetention(now, h.Next, h.Jitter)
 	for _, s := range h.States {
-		if s.Outcome != Succeeded || s.Deleted {
+		if h.keeps(s) {
+			keep = max(keep, s.Keep)
+		} else if s.Outcome != Succeeded {
 			keep = max(keep, s.Tick.Add(s.Keep).Sub(now))
 		}
 	}
@@ -57,7 +41,7 @@ func (h *History) Retention(now time.Time) time.Duration {
 	return keep
 }
 
-// Encode returns the stored form of a History, a Pause or a Request.
+// Encode returns the stored form of an entry.
 func Encode(version int64, entry any) ([]byte, error) {
 	text, err := json.Marshal(entry)
 	if err != nil { // a tick after the year 9999
@@ -106,6 +90,13 @@ func DecodeRequest(value []byte) Request {
 	return r
 }
 
+// DecodeActions is Decode for the actions. A damaged entry has none, and has no version.
+func DecodeActions(value []byte) Actions {
+	a, version, _ := decode[Actions](value)
+	a.Version = version
+	return a
+}
+
 // Announce returns what a call that cannot run its tick writes in place of the history stored, and for how long. If that
 // is nil, it is a history that waits for the tick. Any other already waits for a tick, and is only kept from expiring.
 // The write undoes no run of another node, whose history has a higher version.
@@ -128,7 +119,7 @@ func Truncate(s string, limit int) string {
 	return strings.ToValidUTF8(s, "")
 }
 
-// series is the stored form of states that differ only in their ticks, which are evenly spaced.
+// series is the stored form of states that differ only in their ticks, which are evenly spaced. All get the longest Keep.
 type series struct {
 	State
 	More int           `json:"more,omitempty"` // the number of ticks after the first
@@ -138,16 +129,8 @@ type series struct {
 // maxSeries bounds the size of a history.
 const maxSeries = RememberedTicks + 1
 
-// MarshalJSON encodes the latest states that fit into maxSeries.
-func (all States) MarshalJSON() ([]byte, error) {
-	stored := all.series()
-	return json.Marshal(stored[max(len(stored)-maxSeries, 0):])
-}
-
-// MayHaveDropped reports whether the state of tick may have made room for later ones.
-func (all States) MayHaveDropped(tick time.Time) bool {
-	return (len(all) >= maxStates || len(all.series()) >= maxSeries) && tick.Before(all[0].Tick)
-}
+// MarshalJSON encodes the states as series.
+func (all States) MarshalJSON() ([]byte, error) { return json.Marshal(all.series()) }
 
 func (all States) series() []series {
 	stored := []series{}
@@ -156,10 +139,10 @@ func (all States) series() []series {
 			last := &stored[len(stored)-1]
 			step := s.Tick.Sub(all[i-1].Tick)
 			same := s
-			same.Tick = last.Tick
+			same.Tick, same.Keep = last.Tick, last.Keep
 			if same == last.State && (last.More == 0 || last.Step == step) {
 				last.More++
-				last.Step = step
+				last.Step, last.Keep = step, max(last.Keep, s.Keep)
 				continue
 			}
 		}

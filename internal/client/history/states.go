@@ -1,6 +1,7 @@
 package history
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -19,7 +20,8 @@ type State struct {
 	Attempt int           `json:"attempt,omitempty"` // 0: it was skipped
 	Outcome string        `json:"outcome"`           // of that attempt, or a SkipReason
 
-	Deleted bool `json:"deleted,omitempty"`  // it has succeeded, but an operator has deleted its record
+	Settled bool `json:"settled,omitempty"`  // it needs no rerun: SkipMissed has skipped it, or its function has returned nil
+	Deleted bool `json:"deleted,omitempty"`  // it has succeeded, but an operator of 2392d8fb has deleted its record
 	GivenUp bool `json:"given_up,omitempty"` // its run has not finished, and no idle node takes it over
 }
 
@@ -54,7 +56,8 @@ func (all States) with(s State) States {
 	return slices.Insert(all, i, s)
 }
 
-// Remember adds the outcomes of the listed runs to the states, and drops those that are too old. A writer calls it after
+// Remember adds the outcomes of the listed runs to the states, and drops those that are too old. If room is short, it keeps
+// the last RememberedTicks, and of the others first the outstanding ones. A writer calls it after
 // its changes, and a reader after it has read h. p is the plan, or nil if the caller has none.
 func (h *History) Remember(p plan.Plan, now time.Time) {
 	if h.States == nil {
@@ -68,8 +71,8 @@ func (h *History) Remember(p plan.Plan, now time.Time) {
 		case known != nil && known.Deleted && r.Outcome == Succeeded:
 		case r.Outcome == Succeeded && r.Attempt == 1 && r.Rerun == 0:
 			h.States = slices.DeleteFunc(h.States, func(s State) bool { return s.Tick.Equal(r.Tick) })
-		case known == nil || known.Attempt != r.Attempt || known.Outcome != r.Outcome:
-			h.States = h.States.with(State{Tick: r.Tick, Attempt: r.Attempt, Outcome: r.Outcome})
+		case known == nil || known.Attempt != r.Attempt || known.Outcome != r.Outcome, r.Outcome == Lost && r.Final:
+			h.States = h.States.with(State{Tick: r.Tick, Attempt: r.Attempt, Outcome: r.Outcome, Settled: r.Outcome == Lost && r.Final})
 		}
 	}
 
@@ -80,12 +83,39 @@ func (h *History) Remember(p plan.Plan, now time.Time) {
 	}
 	h.States = slices.DeleteFunc(h.States, func(s State) bool {
 		wrongClock := isFarAhead(s.Tick, now) && s.Outcome != string(Edited)
-		return wrongClock || now.Sub(s.Tick) >= s.Keep
+		return wrongClock || now.Sub(s.Tick) >= s.Keep && !h.keeps(s)
 	})
-	h.States = h.States[max(len(h.States)-maxStates, 0):]
+	for len(h.States) > maxStates || len(h.States.series()) > maxSeries {
+		older := h.States[:len(h.States)-RememberedTicks]
+		i := max(slices.IndexFunc(older, func(s State) bool { return !h.keeps(s) }), 0)
+		h.States = slices.Delete(h.States, i, i+1)
+	}
 	if s := h.Before; s != nil && (now.Sub(s.Tick) >= s.Keep || h.knows(s.Tick)) {
 		h.Before = nil
 	}
+}
+
+// keeps reports whether the tick of s has failed, or was skipped although nobody chose that. Such a state does not expire.
+func (h *History) keeps(s State) bool {
+	isChosen := s.Outcome == string(Paused) || s.Outcome == string(BeforeJob)
+	return s.Outcome != Succeeded && !isChosen && !s.Settled && h.Caller != ByTry
+}
+
+// MayHaveDropped reports whether the state of tick may have made room for later ones.
+func (all States) MayHaveDropped(tick time.Time) bool {
+	return (len(all) >= maxStates || len(all.series()) >= maxSeries) && tick.Before(all[len(all)-RememberedTicks].Tick)
+}
+
+// SettleSkips notes whether the writer has the option SkipMissed. It applies to the ticks that it has just stored as
+// skipped, and to all if the last writer has not stored its option.
+func (h *History) SettleSkips(skipMissed bool) {
+	for i, s := range h.States {
+		isNew := s.Keep == 0 || h.SkipMissed == nil
+		if isNew && (s.Outcome == string(Missed) || s.Outcome == string(Overlap)) {
+			h.States[i].Settled = skipMissed
+		}
+	}
+	h.SkipMissed = &skipMissed
 }
 
 // rememberSkips derives states from the series of skipped ticks, for a history that was stored without states.
@@ -150,22 +180,16 @@ func (h *History) KeepTickBeforeJob(p plan.Plan, tick time.Time) {
 	}
 }
 
-// AllowRerun lets an operator rerun a tick that has no record: the TickBeforeJob, or one that has succeeded. It reports
-// whether that has changed h. attempts counts only if h does not know the tick.
-func (h *History) AllowRerun(tick time.Time, attempts int) bool {
-	state := State{Tick: tick.UTC(), Keep: h.Keep(nil, tick), Attempt: attempts, Outcome: Succeeded, Deleted: true}
-	switch last, _ := h.lastAttempt(tick); {
-	case tick.Equal(h.TickBeforeJob()):
-		state = State{Tick: state.Tick, Keep: state.Keep, Outcome: string(BeforeJob)}
-	case last.Outcome == Succeeded:
-		state.Attempt = last.Attempt
-	case last.Outcome != Unknown:
-		return false
+// FirstTick returns the oldest tick that the job has run, skipped or waited for. It is zero if that is not known.
+func (h *History) FirstTick() time.Time {
+	ticks := []time.Time{cmp.Or(h.Pending, h.Next)}
+	for _, l := range h.Lifetimes() {
+		ticks = append(ticks, l.First)
 	}
-	known := h.States.find(tick)
-	changed := known == nil || known.Deleted != state.Deleted
-	h.States = h.States.with(state)
-	return changed
+	for _, s := range h.Skips {
+		ticks = append(ticks, s.First)
+	}
+	return slices.MinFunc(ticks, time.Time.Compare)
 }
 
 // GiveUp notes that the tick of run has failed, unless it has had another run since.

@@ -25,13 +25,28 @@ type Status struct {
 	// Superseded says that a later tick was started, or skipped for another reason than a pause.
 	Superseded bool
 
-	// Rerunnable says that the tick has failed, was skipped or interrupted, or has had its record deleted.
+	// Rerunnable says that the tick has failed, was skipped or interrupted, or has a request that waits for a node.
 	Rerunnable bool
+
+	// Outstanding says that the tick has failed, or was skipped although nobody chose that. It stays so during a rerun.
+	Outstanding bool
+
+	// Old says that the job remembers the tick only because it is outstanding, or was.
+	Old bool
 
 	// AwaitsTakeover says that the run has stopped without finishing the tick, and that a node is to take it over. That ends
 	// when the tick is superseded, except for a rerun that an operator has requested.
 	AwaitsTakeover bool
+
+	// Only Entries.Status sets these.
+	Dismissed   bool
+	RequestedAt time.Time // of a request that waits for a node, or zero
+
+	keep time.Duration // of its State
 }
+
+// IsRequested reports whether a request for the rerun of the tick waits for a node.
+func (s *Status) IsRequested() bool { return !s.RequestedAt.IsZero() }
 
 // HasBegun reports whether the tick has had a run.
 func (s *Status) HasBegun() bool { return s.Outcome != Unknown && s.Outcome != Skipped }
@@ -43,26 +58,23 @@ func (h *History) Status(tick, now time.Time) Status {
 	s.Pending = h.awaits(tick) && !h.accountsFor(tick)
 
 	state := h.States.find(tick)
-	if state == nil || now.Sub(tick) >= state.Keep || s.Outcome == Running {
+	if state == nil || now.Sub(tick) >= state.Keep && !h.keeps(*state) {
 		return s
 	}
+	s.keep, s.Old = state.Keep, now.Sub(tick) >= state.Keep
+	if s.Outcome == Running { // The state is that of the attempt before.
+		s.Outstanding = h.keeps(*state) && s.Rerun > 0
+		return s
+	}
+
 	notYetDue := state.Attempt == 0 && tick.After(now) // An edit has dropped it, but a node with the earlier plan would run it.
 	s.Rerunnable = !notYetDue && (state.Outcome != Succeeded || state.Deleted)
 
 	stopped := s.Outcome == Interrupted || s.Outcome == Died || s.Outcome == Lost
-	s.AwaitsTakeover = stopped && !s.Final && !state.GivenUp && (s.Requested || !s.Superseded)
+	mayBeRecorded := now.Sub(s.Started) >= state.Keep // and that record may have expired
+	s.AwaitsTakeover = stopped && !s.Final && !state.GivenUp && !mayBeRecorded && (s.Requested || !s.Superseded)
+	s.Outstanding = s.Rerunnable && h.keeps(*state) && (s.Rerun > 0 || !s.AwaitsTakeover)
 	return s
-}
-
-// Rerunnable returns the status of each tick that can be rerun, the oldest first.
-func (h *History) Rerunnable(now time.Time) []Status {
-	var all []Status
-	for _, state := range h.States {
-		if s := h.Status(state.Tick, now); s.Rerunnable {
-			all = append(all, s)
-		}
-	}
-	return all
 }
 
 // LatestRerunnable returns the latest tick that was run or skipped, if that can be rerun and has not succeeded. Otherwise,

@@ -109,7 +109,9 @@ func (h *History) replacePlan(p plan.Plan, now time.Time) {
 		return s.Outcome == string(Edited) && s.Tick.After(now) && plan.Has(p, s.Tick)
 	})
 	for i, s := range h.States {
-		h.States[i].Keep = max(s.Keep, h.Keep(p, s.Tick))
+		if s.Keep > 0 { // Otherwise it is new.
+			h.States[i].Keep = max(s.Keep, h.Keep(p, s.Tick))
+		}
 	}
 
 	old := Period{cmp.Or(plan.Last(earlier, now), h.Period.Tick), earlier.Next(now)}

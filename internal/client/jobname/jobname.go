@@ -6,13 +6,15 @@
 //	NAME@zone               a Once with the nodes' time zone, only if the plan depends on it
 //	@job:NAME               a stored result with the history of runs and the counts of attempts
 //	@job-pause:NAME         a stored result with the pause
-//	@job-rerun:NAME         a stored result with the last request for a rerun of any tick
+//	@job-rerun:NAME         a stored result with an operator's last request for a rerun, and the dismissals
 //	@job-request:NAME@tick  a stored result with the last request for that tick
 //
 // All jobs of a backend share these:
 //
 //	@job-changes            a stored result that says which jobs an operator has changed
 //	@job-changes-lock       a Mutex, held while that is written
+//
+// The Mutex @job-changes-lock:NAME is held while an operator changes the requests of one job.
 package jobname
 
 import (
@@ -36,11 +38,11 @@ const (
 	Claim Kind = "@" // the Once of a tick or of a rerun
 	Zone  Kind = "@zone"
 
-	History     Kind = EntryPrefix + ":"
-	Pause       Kind = EntryPrefix + "-pause:"
-	LastRequest Kind = EntryPrefix + "-rerun:"
-	Request     Kind = EntryPrefix + "-request:"
-	Changes     Kind = EntryPrefix + "-changes" // It has no job.
+	History Kind = EntryPrefix + ":"
+	Pause   Kind = EntryPrefix + "-pause:"
+	Actions Kind = EntryPrefix + "-rerun:"
+	Request Kind = EntryPrefix + "-request:"
+	Changes Kind = EntryPrefix + "-changes" // It has no job.
 )
 
 // ChangesMutex is the name of the mutex for the entry of the kind Changes.
@@ -87,7 +89,7 @@ func Parse(name string) Name {
 	if name == string(Changes) {
 		return Name{Kind: Changes}
 	}
-	for _, kind := range []Kind{History, Pause, LastRequest} {
+	for _, kind := range []Kind{History, Pause, Actions} {
 		if job, ok := strings.CutPrefix(name, string(kind)); ok {
 			return Name{Kind: kind, Job: job}
 		}

@@ -15,7 +15,7 @@ func TestStoredNames(t *testing.T) {
 		"@job:a@zone":                             {Kind: History, Job: "a@zone"},
 		"@job-changes":                            {Kind: Changes},
 		"@job-pause:a@b":                          {Kind: Pause, Job: "a@b"},
-		"@job-rerun:a@b":                          {Kind: LastRequest, Job: "a@b"},
+		"@job-rerun:a@b":                          {Kind: Actions, Job: "a@b"},
 		"@job-request:a@b@2030-01-31T03:00:00.5Z": {Kind: Request, Job: "a@b", Tick: tick},
 	} {
 		if got := name.String(); got != stored {

@@ -197,20 +197,9 @@ func IsFailure(r *pawl.JobRun) bool {
 // Troubled reports whether the job needs attention.
 func (j *Job) Troubled() bool { return j.Failing || j.Overdue != "" }
 
-// NeedsAttention reports whether the job is Troubled or paused, or has a tick that has ended without a success.
-func (j *Job) NeedsAttention() bool { return j.Troubled() || j.Pause != nil || j.OpenTicks() > 0 }
-
-// OpenTicks returns how many ticks have failed or were skipped, and can be rerun. It leaves out a tick that is older than
-// the job, and one that a node is going to take over or retry.
-func (j *Job) OpenTicks() int {
-	n := 0
-	for _, r := range j.RerunnableTicks() {
-		isEnded := r.NextAttempt.IsZero() || j.Troubled()
-		if isEnded && r.Outcome != pawl.OutcomeSucceeded && r.SkipReason != pawl.SkippedBeforeJob {
-			n++
-		}
-	}
-	return n
+// NeedsAttention reports whether the job is Troubled or paused, or has an outstanding tick.
+func (j *Job) NeedsAttention() bool {
+	return j.Troubled() || j.Pause != nil || len(j.OutstandingTicks()) > 0
 }
 
 // State sums the job up in one word. A job that is both overdue and failing is overdue, since its next tick will not

@@ -121,14 +121,14 @@ func TestActionWhoseNotificationFailsCanBeRepeated(t *testing.T) {
 		s.until(2 * time.Minute)
 
 		operator := s.servers[0]
-		operator.setFault("@job-changes", func(ctx context.Context) error {
-			if operator.Calls("Try") > operator.Calls("Release") { // It has the mutex.
+		fault := new(func(_ context.Context, name string) error {
+			if name == "@job-changes" {
 				operator.setFault("", nil)
 				return errBroken
 			}
 			return nil
 		})
-		fault := operator.fault.Load()
+		operator.fault.Store(fault)
 		err := s.operator.RerunJob(s.ctx, "job0", s.epoch, 1)
 		wantIs(s, err, pawl.ErrUnknown)
 		wantText(s, err, "repeat the call", errBroken.Error())

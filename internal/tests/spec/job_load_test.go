@@ -224,7 +224,9 @@ func TestCallsKeepTheirTimeLimitInAnOutage(t *testing.T) {
 			var calls sync.WaitGroup
 			for i := range 200 {
 				calls.Go(func() {
-					_, err := p.locks.Schedule(fmt.Sprint("job", i), time.Hour).Try(s.ctx, s.epoch)
+					ctx, cancel := context.WithTimeout(s.ctx, []time.Duration{300 * time.Millisecond, time.Hour}[i%2])
+					defer cancel()
+					_, err := p.locks.Schedule(fmt.Sprint("job", i), time.Hour).Try(ctx, s.epoch)
 					wantIs(s, err, pawl.ErrUnavailable)
 				})
 			}

@@ -25,15 +25,12 @@ func noting(r *ran, fn jobFunc) jobFunc {
 	}
 }
 
-// deleteRecord deletes the record of the tick at an hour.
+// deleteRecord deletes the record of the tick at an hour in the backend, as DEL would.
 func (f *fleet) deleteRecord(hour int) {
 	f.t.Helper()
-	name := "job@" + plan.Format(f.epoch.Add(time.Duration(hour)*time.Hour))
-	info, err := f.observer.Inspect(f.t.Context(), name)
-	if err != nil || info.Result == nil {
-		f.t.Fatalf("%s has no record: %v", name, err)
-	}
-	wantIs(f.t, f.observer.DeleteResult(f.t.Context(), name, info.Result.ID, &pawl.DeleteOptions{Tick: true}), nil)
+	record, err := f.backend.Result(f.t.Context(), "job@"+plan.Format(f.at(hour)))
+	wantIs(f.t, err, nil)
+	wantIs(f.t, f.backend.DeleteResult(f.t.Context(), record), nil)
 }
 
 // dropStates rewrites the history as a release does that does not know the states of ticks.
@@ -84,7 +81,7 @@ func TestBothTicksOfTwoDaysWithoutANodeAreRun(t *testing.T) {
 	}
 }
 
-func TestFailedTickIsRerunUntilItIsTooOld(t *testing.T) {
+func TestFailedTickIsRerunAtAnyAge(t *testing.T) {
 	withFleet(t, func(t *testing.T, f *fleet) {
 		fn, _ := inTurn(failJob, failJob, succeed)
 		f.startThree(pawl.ScheduleOptions{}, fn)
@@ -96,13 +93,17 @@ func TestFailedTickIsRerunUntilItIsTooOld(t *testing.T) {
 		want(t, "requested", f.job().RerunnableTicks()[0].RerunRequested, true)
 		f.until("21h1s")
 		f.wantRerunnable("0#1 failed")
-		wantText(t, f.rerun(1, 2), "has succeeded", "delete-result --tick")
+		wantText(t, f.rerun(1, 2), "has succeeded", "--succeeded")
 
-		f.until("31h")
+		f.until("100h")
+		f.wantRerunnable("0#1 failed")
+		wantIs(t, f.rerun(0, 1), nil)
+		f.until("100h11s")
+		f.wantSuccess(0)
 		f.wantRerunnable("")
-		wantText(t, f.rerun(0, 1), "too old")
-		wantText(t, f.rerun(32, 0), "not due yet")
-		wantText(t, f.observer.RerunJob(t.Context(), "job", f.epoch.Add(30*time.Hour+time.Minute), 0), "That is no tick")
+		wantText(t, f.rerun(2, 1), "too old")
+		wantText(t, f.rerun(101, 0), "not due yet")
+		wantText(t, f.observer.RerunJob(t.Context(), "job", f.epoch.Add(99*time.Hour+time.Minute), 0), "is not one of its ticks")
 	})
 }
 
@@ -138,8 +139,7 @@ func TestRerunDisplacesNoTick(t *testing.T) {
 					wantSafe(t, "runs", r.String(), "02:00 at 02:00:00, 01:00 at 02:10:00, 03:00 at 03:00:00")
 
 					f.until("3h54m")
-					f.deleteRecord(1)
-					wantIs(t, f.rerun(1, 2), nil)
+					f.repeat(1)
 					f.start(o, noting(&r, workFor(10*time.Minute))) // It starts the rerun, and the tick 4 waits for that.
 					f.until("4h30m")
 					f.wantSuccess(4)
@@ -158,44 +158,6 @@ func TestRequestedRerunIsTakenOverAfterLaterTicks(t *testing.T) {
 		wantIs(t, f.rerun(0, 1), nil)
 		f.until("2h30m")
 		f.wantRecent("2#1 succeeded, 1#1 succeeded, 0#3 succeeded, 0#2 died, 0#1 failed")
-	})
-}
-
-func TestTickWhoseRecordWasDeletedIsRerun(t *testing.T) {
-	for _, hour := range []int{0, 14} { // The history no longer lists the run of the first.
-		withFleet(t, func(t *testing.T, f *fleet) {
-			fn, calls := counted(succeed)
-			f.startOn(nil, fn)
-			f.until("14h10m")
-			wantText(t, f.rerun(hour, 1), "succeeded", "delete-result --tick")
-			f.deleteRecord(hour)
-			f.wantRerunnable(fmt.Sprint(hour, "#1 succeeded"))
-			want(t, "the latest tick is rerunnable", f.job().Rerunnable != nil, false)
-			wantIs(t, f.rerun(hour, 1), nil)
-			wantIs(t, f.rerun(hour, 1), nil)
-			f.until("14h30m")
-			wantCalls(t, calls, 16)
-			f.wantSuccess(float64(hour))
-			f.wantRerunnable("")
-			wantText(t, f.rerun(hour, 2), "has succeeded")
-			f.startOn(nil, fn)
-			f.until("29h30m")
-			wantCalls(t, calls, 31)
-			f.wantRerunnable("")
-		})
-	}
-}
-
-func TestRecordThatWasDeletedInTheBackendIsRerun(t *testing.T) {
-	withFleet(t, func(t *testing.T, f *fleet) {
-		fn, calls := counted(succeed)
-		f.startOn(nil, fn)
-		record, err := f.backend.Result(t.Context(), "job@2000-01-01T00:00:00Z")
-		wantIs(t, err, nil)
-		wantIs(t, f.backend.DeleteResult(t.Context(), record), nil)
-		wantIs(t, f.rerun(0, 1), nil)
-		f.until("6m")
-		wantCalls(t, calls, 2)
 	})
 }
 
@@ -218,7 +180,7 @@ func TestNewJobRunsItsLatestTickOnRequest(t *testing.T) {
 		// The record still refuses the tick when the history has forgotten it.
 		wantIs(t, f.observer.DeleteJob(t.Context(), "job"), nil)
 		f.until("14h")
-		wantText(t, f.rerun(3, 0), "delete-result --tick")
+		wantIs(t, f.rerun(3, 0), pawl.ErrInvalid)
 		f.until("26h")
 		wantCalls(t, calls, 1)
 	})
@@ -381,32 +343,15 @@ func TestUnreportedRunIsNotRerunAsSkipped(t *testing.T) {
 		n.shutDown()
 		f.startOn(nil, succeed)
 		f.until("121m")
-		wantText(t, f.rerun(1, 0), "could not report", "delete-result --tick")
-		f.deleteRecord(1)
-		wantIs(t, f.rerun(1, 0), nil)
+		wantText(t, f.rerun(1, 0), "could not report", "--succeeded")
+		f.repeat(1)
+		f.until("122m")
+		f.wantSuccess(1)
+		f.wantRerunnable("")
+		f.repeat(1)
+		f.until("123m")
+		want(t, "the last attempt", f.job().Last.Attempt, 1)
 	})
-}
-
-func TestRequestIsUsedUpByTheRunOfAStartingNode(t *testing.T) {
-	for name, second := range map[string]jobFunc{"fails": failJob, "deleted again": succeed} {
-		t.Run(name, func(t *testing.T) {
-			withFleet(t, func(t *testing.T, f *fleet) {
-				fn, calls := inTurn(succeed, second, succeed)
-				old := f.startOn(dailyAt(3), fn)
-				f.until("6h")
-				f.deleteRecord(3)
-				wantIs(t, f.rerun(3, 1), nil)
-				old.shutDown()
-				f.startOn(dailyAt(3), fn)
-				f.until("7h")
-				if name != "fails" {
-					f.deleteRecord(3)
-				}
-				f.until("10h")
-				wantCalls(t, calls, 2)
-			})
-		})
-	}
 }
 
 func TestAttemptsCountOnAfterADeletedRecord(t *testing.T) {
@@ -425,19 +370,6 @@ func TestAttemptsCountOnAfterADeletedRecord(t *testing.T) {
 		f.until("30h")
 		f.wantRerunnable("")
 		wantCalls(t, calls, 5)
-	})
-}
-
-func TestDeletedTickWithForgottenAttemptsIsRerun(t *testing.T) {
-	withFleet(t, func(t *testing.T, f *fleet) {
-		fn, _ := inTurn(failJob, succeed)
-		f.start(pawl.ScheduleOptions{Retries: 1}, fn)
-		f.until("12h10m")
-		f.dropStates()
-		f.deleteRecord(0)
-		wantIs(t, f.rerun(0, f.job().RerunnableTicks()[0].Attempt), nil)
-		f.until("16h10m")
-		f.wantRerunnable("")
 	})
 }
 
@@ -519,6 +451,7 @@ func TestDeletedJobLeavesNoRequest(t *testing.T) {
 	withFleet(t, func(t *testing.T, f *fleet) {
 		f.startOn(nil, failJob).shutDown()
 		wantIs(t, f.rerun(0, 1), nil)
+		f.dismissAll()
 		wantIs(t, f.observer.DeleteJob(t.Context(), "job"), nil)
 		for r, err := range f.backend.ListResults(t.Context(), jobname.EntryPrefix) {
 			if r.Name != "@job-changes" { // All jobs share it.

@@ -578,7 +578,7 @@ func TestJobStoredForms(t *testing.T) {
 		f.wantHistory("last: tick 0 attempt 2 succeeded; success: tick 0 attempt 2 succeeded; next: 1")
 		tick, err := f.backend.Result(t.Context(), "job@2000-01-01T00:00:00Z")
 		wantIs(t, err, nil)
-		want(t, "result of the tick", string(tick.Value), `"2000-01-01T01:00:00Z"`)
+		want(t, "result of the tick", string(tick.Value), `"2000-01-01T01:00:00Z"`+"\t")
 	})
 }
 

@@ -137,7 +137,7 @@ func printJobs(w io.Writer, jobs []watch.Job) error {
 			next = relativeTime(j.Next)
 		}
 		toRerun := "-"
-		if n := j.OpenTicks(); n > 0 {
+		if n := len(j.OutstandingTicks()); n > 0 {
 			toRerun = fmt.Sprint(n)
 		}
 		rows = append(rows, []string{field(j.Name), j.State(), success, last, took, running, next, toRerun})

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// This file has the entries that only operators write.
+// This file has the pause of a job, which only operators write.
 
 // Pause says whether a job is paused, and when it was.
 type Pause struct {
@@ -43,14 +43,10 @@ func (p *Pause) End(now time.Time) {
 }
 
 // Covers reports whether the job is paused, or was paused at tick.
-func (p *Pause) Covers(tick time.Time) bool {
-	return p.Active || slices.ContainsFunc(p.Past, func(s Span) bool { return !tick.Before(s.From) && tick.Before(s.Until) })
-}
+func (p *Pause) Covers(tick time.Time) bool { return p.Active || p.WasActive(tick) }
 
-// Request asks for one more run of a tick.
-type Request struct {
-	Version int64 `json:"-"` // 0 if nothing is stored
-
-	Tick    time.Time `json:"tick"`
-	Attempt int       `json:"attempt"` // the one that has failed; 0 if the tick was skipped
+// WasActive reports whether the job was paused at tick.
+func (p *Pause) WasActive(tick time.Time) bool {
+	isInside := func(s Span) bool { return !tick.Before(s.From) && tick.Before(s.Until) }
+	return p.Active && !tick.Before(p.Since) || slices.ContainsFunc(p.Past, isInside)
 }
