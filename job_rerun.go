@@ -62,7 +62,7 @@ func (c *Client) RerunTicks(ctx context.Context, name string, s TickSelection) (
 // DismissTicks also works during a pause, and stops no run. It returns what [Client.RerunTicks] does, and fails likewise.
 func (c *Client) DismissTicks(ctx context.Context, name string, s TickSelection) ([]JobRun, error) {
 	if s.Succeeded {
-		return nil, invalid("dismiss ticks of job %q: TickSelection.Succeeded applies only to a rerun", name)
+		return nil, invalid("dismiss ticks of job %q: Succeeded applies only to a rerun", name)
 	}
 	return c.changeTicks(ctx, "dismiss ticks of job", name, s, (*tickChange).dismiss)
 }

@@ -23,6 +23,11 @@ func refuseRerun(format string, args ...any) error {
 	return &history.Refusal{Text: "cannot be rerun: " + fmt.Sprintf(format, args...)}
 }
 
+// needlessRerun is refuseRerun for a tick that has succeeded or is running.
+func needlessRerun(why string) error {
+	return &history.Refusal{Text: "cannot be rerun: " + why, Needless: true}
+}
+
 // selectAll selects the ticks that f is true for, and that have the selected attempt.
 func (c *tickChange) selectAll(f func(history.Status) bool) {
 	all := c.entries.Rerunnable(c.now)
@@ -60,9 +65,13 @@ func (c *tickChange) selectToRerun(ctx context.Context) (*history.ExtraRequest, 
 	case c.Succeeded && earlier != nil && earlier.Succeeded && c.hasAttempt(earlier.Attempt):
 		return nil, nil
 	case !c.Succeeded && hasSucceeded && !s.Rerunnable && s.Attempt == 0:
-		return nil, refuseRerun("a node has run the tick %s, but could not report that. %s", tick, repeatAdvice)
+		return nil, needlessRerun("a node has run the tick " + tick + ", but could not report that. " + repeatAdvice)
 	case !c.Succeeded && hasSucceeded && !s.Rerunnable:
-		return nil, refuseRerun("the tick %s has succeeded. %s", tick, repeatAdvice)
+		return nil, needlessRerun("the tick " + tick + " has succeeded. " + repeatAdvice)
+	case !c.Succeeded && s.Outcome == history.Running && s.Requested && c.Attempt == nil:
+		return nil, nil
+	case !c.Succeeded && s.Outcome == history.Running:
+		return nil, needlessRerun(c.whyNot(s))
 	case !hasSucceeded && !s.Rerunnable:
 		return nil, refuseRerun("%s", c.whyNot(s))
 	case c.Succeeded && !hasSucceeded:
@@ -135,21 +144,20 @@ func (c *tickChange) selectToDismiss(ctx context.Context) error {
 		return nil
 	}
 
-	s, why := c.entries.Status(c.Tick, c.now), ""
-	switch {
+	const refused = "has nothing to dismiss: "
+	switch s := c.entries.Status(c.Tick, c.now); {
 	case !applies(s) && !s.Dismissed:
 		found, _, err := c.findTick(ctx)
 		if err != nil {
 			return err
 		}
-		why = c.whyNot(found)
+		return &history.Refusal{Text: refused + c.whyNot(found), Needless: found.Outcome == history.Succeeded || found.Rerunnable}
 	case !c.hasAttempt(s.Attempt):
-		why = c.otherAttempt(s)
+		return &history.Refusal{Text: refused + c.otherAttempt(s)}
 	default:
 		c.ticks = []history.Status{s}
 		return nil
 	}
-	return &history.Refusal{Text: "has nothing to dismiss: " + why}
 }
 
 func (c *tickChange) otherAttempt(s history.Status) string {

@@ -59,8 +59,8 @@ func TestJobs(t *testing.T) {
 		return nil
 	})
 
-	s.prints("jobs", 0, `^NAME +STATE +LAST SUCCESS +LAST RUN +TOOK +RUNNING +NEXT TICK +TO RERUN\n`+
-		`backup +ok +\w+ ago +succeeded +\S+s +- +in \w+ +-\nreport +failing +never +failed `)
+	s.prints("jobs", 0, `^NAME +STATE +LAST SUCCESS +LAST RUN +TOOK +RUNNING +NEXT TICK +OUTSTANDING +RERUNS\n`+
+		`backup +ok +\w+ ago +succeeded +\S+s +- +in \w+ +- +-\nreport +failing +never +failed `)
 	s.prints("jobs --json rep", 0, `^\[\{"name":"report","state":"failing","failing":true,"overdue":false,"running":null,`+
 		`"last":\{"tick":"[^"]+","started":"[^"]+","duration_seconds":[^,]+,"node":"shop\\u001b\[2J \(pid \d+\)","attempt":1,`+
 		`"outcome":"failed","error":"no paper\\nstate: ok\\u202e"\},"last_success":null,"next":"[^"]+",`+
@@ -104,7 +104,11 @@ func TestJobActions(t *testing.T) {
 	call(locks, "report", func(context.Context) error { return errors.New("no paper") })
 
 	s.prints("job --resume report", 1, `is not paused`)
+	s.prints("job --resume --dry-run report", 1, `is not paused`)
+	s.prints("job --pause --reason upgrade --dry-run report", 0, `"report" would be paused`)
+	s.prints("job --resume report", 1, `is not paused`)
 	s.prints("job --pause --reason upgrade report", 0, `"report" is paused`)
+	s.prints("job --resume --dry-run report", 0, `would continue`)
 	s.prints("job report", 0, `^state: +paused\n  by: +.+@.+\n  since: .+\n  reason: +upgrade$`)
 	s.prints("jobs", 0, `^report +paused `)
 	s.prints("job --rerun report", 1, `paused`)
@@ -125,6 +129,9 @@ func TestJobActions(t *testing.T) {
 			return err == nil && j.Rerunnable != nil && j.Rerunnable.Abandoned
 		})
 		s.prints("job --rerun export", 64, `may still execute`, `pawl job --backend \S+ --rerun --tick \S+ --attempt 1 export$`)
+		s.prints("job --rerun --all export", 64, `may still execute`, `--rerun --tick \S+ --attempt 1 export$`)
+		s.prints("jobs --rerun --all export", 64, `may still execute`, `add --attempt N for each of the attempts \[1\]`)
+		s.prints("jobs --rerun --all --dry-run export", 0, `may still execute`, `would request a rerun`)
 		s.prints("job --rerun --attempt 1 export", 0, `may still execute`, `requested a rerun`)
 		return nil
 	})
@@ -136,11 +143,13 @@ func TestJobsOfAnUnusedBackend(t *testing.T) {
 	s.prints("jobs", 0, `no jobs in .*, which pawl has not used yet`)
 	s.prints("job report", 1, `has no history`)
 	s.prints("job --delete report", 1, `has no history`)
-	for _, action := range []string{"--rerun", "--resume", "--pause --reason x"} {
+	for _, action := range []string{"--rerun", "--dismiss --all", "--resume", "--pause --reason x"} {
 		s.prints("job report "+action, 1, `has no history`)
 	}
 	for _, flags := range []string{"--pause", "--reason x", "--attempt 1", "--rerun --attempt -1", "--rerun --resume",
-		"--tick 2030-01-31T03:00:00Z", "--rerun --tick 2030-01-31", "--rerun --tick="} {
+		"--tick 2030-01-31T03:00:00Z", "--rerun --tick 2030-01-31", "--rerun --tick=", "--all", "--dry-run", "--wait", "--dismiss",
+		"--dismiss --all --wait", "--dismiss --rerun --all", "--rerun --succeeded", "--rerun --all --succeeded", "--delete --dry-run",
+		"--rerun --all --tick 2030-01-31T03:00:00Z", "--dismiss --succeeded --tick 2030-01-31T03:00:00Z", "--delete --dismiss --all"} {
 		s.prints("job report "+flags, 64)
 	}
 	s.prints("job", 64)
@@ -184,23 +193,61 @@ func TestAnyTickIsRerun(t *testing.T) {
 	s.prints("job --rerun --tick "+at(earlier)+" report", 0, `requested a rerun`)
 	s.prints("job report", 2, `^These ticks can be run again.*\n.*\n\S+ +failed +1 +a rerun is requested$`)
 	wantCall(at(latest)) // The tick that is due comes first.
-	s.prints("jobs --needs-attention", 0, `^report +ok .* 1$`)
-	s.prints("job --rerun report", 1, `has succeeded.*delete-result .*--tick report@`, `--rerun --tick `+at(earlier)+` report$`)
+	s.prints("jobs --needs-attention", 0, `^report +ok .* 1 +1 requested$`)
+	s.prints("job --rerun report", 1, `has succeeded.*--tick, and add --succeeded$`, `--rerun --all report$`)
 	wantCall(at(earlier))
 	wantCall("")
 	s.prints("jobs --needs-attention", 0, `\A\z`)
 
-	s.prints("job --rerun --tick "+at(latest)+" report", 1, `has succeeded.*'pawl delete-result --tick'$`)
-	s.prints("job --rerun --tick 1980-01-01T00:00:00Z report", 1, `too old`)
+	s.prints("job --rerun --tick "+at(latest)+" report", 1, `has succeeded.*with --succeeded$`)
+	s.prints("job --rerun --tick 1980-01-01T00:00:00Z report", 1, `its history begins at .*#backfill-earlier-ticks$`)
 	info, err := locks.Inspect(t.Context(), "report@"+at(earlier))
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.prints("delete-result --tick --id "+info.Result.ID+" report@"+at(earlier), 0, `--rerun --tick `+at(earlier)+` report$`)
-	s.prints("job report", 0, `^\S+ +succeeded +2 +its record was deleted$`)
-	s.prints("job --rerun --tick "+at(earlier)+" report", 0)
-	wantCall(at(earlier))
+	s.prints("delete-result --tick --id "+info.Result.ID+" report@"+at(earlier), 64, `with --succeeded`)
+
+	repeat := "job --rerun --succeeded --tick " + at(earlier) + " report"
+	s.prints(repeat, 0, `requested a rerun`)
+	s.prints("job --dismiss --all report", 0, `withdrew the request`)
 	wantCall("")
+	s.prints(repeat+" --dry-run", 0, `would request a rerun`)
+	wantCall("")
+	s.prints(repeat, 0, `requested a rerun`)
+	wantCall(at(earlier))
+	s.prints(repeat+" --wait", 0, `repeated already`, `1 of 1 reruns have succeeded`)
+	wantCall("")
+}
+
+func TestWaitShowsItsProgressOnATerminal(t *testing.T) {
+	t.Parallel()
+	s := onURL(t, "file://"+t.TempDir())
+	call := func(code int, command string) {
+		s.expect(code, "", "run", "--schedule", "@every 8760h", "report", command)
+	}
+	call(1, "false")
+	for _, c := range []struct {
+		command        string
+		code, waitCode int
+	}{{"false", 1, 2}, {"true", 0, 0}} {
+		terminal := s.on("pawl", "jobs", "--rerun", "--all", "--wait")
+		terminal.await("waiting for 1 of 1 reruns")
+		call(c.code, c.command)
+		if code := terminal.state().ExitStatus(); code != c.waitCode {
+			t.Errorf("exit code %d after %s, want %d", code, c.command, c.waitCode)
+		}
+	}
+}
+
+func TestDismissedTickNeedsItsTime(t *testing.T) {
+	t.Parallel()
+	s := onURL(t, "file://"+t.TempDir())
+	tick := " --tick " + time.Now().UTC().Truncate(year).Format(time.RFC3339)
+	s.expect(1, "", "run", "--schedule", "@every 8760h", "report", "false")
+	s.prints("job --dismiss report"+tick, 0, `dismissed the tick`)
+	s.prints("job --rerun report", 1, `was dismissed.*--tick$`)
+	s.prints("job --rerun --all report", 0, `has no such ticks`)
+	s.prints("job --rerun report"+tick, 0, `requested a rerun`)
 }
 
 func TestActionsOnManyJobs(t *testing.T) {

@@ -148,7 +148,10 @@ func (a *Actions) Prune(h *History, now time.Time) {
 	})
 }
 
-// Refusal says why an action does not apply to a tick. Its text follows the name of the job.
-type Refusal struct{ Text string }
+// Refusal says why an action does not apply to a tick.
+type Refusal struct {
+	Text     string // follows the name of the job
+	Needless bool   // the tick is already as the action would leave it
+}
 
 func (r *Refusal) Error() string { return r.Text }

@@ -11,7 +11,6 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/internal/client/jobname"
-	"github.com/pawl-lock/pawl/internal/client/plan"
 	"github.com/pawl-lock/pawl/internal/command/watch"
 	"github.com/pawl-lock/pawl/internal/drivers/forwrite"
 )
@@ -28,13 +27,12 @@ function again. That repeats the function's effects.
 pawl shows the result and asks for confirmation. A script passes --id, so that it
 cannot delete a later result. A Once that is running is never affected.
 
-A schedule keeps its ticks as results, named JOB@TIME. Deleting one needs --tick,
-because a node may then run that tick again. It starts no run: to repeat a tick,
-then use 'pawl job --rerun --tick'.
+A name of the form JOB@TIME needs --tick, since a schedule keeps its ticks so. It
+is still refused if that job can rerun its ticks: to repeat one that has
+succeeded, use 'pawl job --rerun --tick TIME --succeeded JOB'.
 
 Exit code 0: deleted; 1: NAME has no result or another one, or you said no.`,
-		Example: `  pawl delete-result charge:42
-  pawl delete-result --tick report@2026-01-02T03:00:00Z`,
+		Example:               `  pawl delete-result charge:42`,
 		DisableFlagsInUseLine: true,
 		Args:                  cobra.ExactArgs(1),
 		ValidArgsFunction:     cobra.NoFileCompletions,
@@ -82,10 +80,6 @@ Exit code 0: deleted; 1: NAME has no result or another one, or you said no.`,
 				return r.target.failure(err)
 			}
 			g.log.detail("%q: result deleted", name)
-			if claim := jobname.Parse(name); claim.Kind == jobname.Claim {
-				g.log.note("%q: the record is deleted, but that starts no run. To repeat the tick: "+
-					"pawl job %s --rerun --tick %s %s", name, r.target.flags(), plan.Format(claim.Tick), nameOperand(claim.Job))
-			}
 			return nil
 		},
 	}
@@ -138,7 +132,7 @@ func proposeDeletion(t target, i pawl.Info, code int) *failure {
 		return &failure{code: code, text: fmt.Sprintf("%q is %s", i.Name, describeJobResult(kind))}
 	case kind == jobname.Claim:
 		what = "the record of a schedule's tick"
-		purpose = "'pawl job --rerun' repeats a tick. To delete only the record"
+		purpose = "'pawl job --rerun' repeats a tick. If no job can rerun this one, and you want to delete its record"
 		flags += " --tick"
 	}
 

@@ -23,15 +23,25 @@ func newJob(g *globals) *cobra.Command {
 	o := &jobFlags{}
 	c := &cobra.Command{
 		Use:   "job NAME",
-		Short: "Show, rerun, pause or resume a scheduled job",
+		Short: "Show, repair, pause or resume a scheduled job",
 		Long: `Show the job NAME: its schedule and time zone, its state, its last success and
 failure, its last ten runs, and the ticks that can be rerun. Exit code 1: it has
 no history; 2: it is failing or overdue.
 
---rerun repeats the latest tick if it has failed or was skipped, or the one that
---tick names. One node runs it when no tick is due. A job of 'pawl run --schedule'
-needs another call of its command. If the earlier run may still execute, pawl asks
-for confirmation; a script passes --attempt.
+A tick is outstanding if it has failed, or was skipped although nobody chose
+that, until it succeeds or you dismiss it.
+
+--rerun repeats the latest tick if it has failed or was skipped, the one that
+--tick names, or with --all every outstanding one, oldest first. A tick that a
+pause has skipped needs --tick. One node runs it when no tick is due. A job of
+'pawl run --schedule' needs another call of its command. If the earlier run may
+still execute, pawl asks for confirmation; a script passes --attempt.
+
+--succeeded repeats a tick that has succeeded, once. To repeat it a second time,
+name its last attempt with --attempt.
+
+--dismiss withdraws the requests that have not started, and accepts the loss of
+the ticks. It stops no run. A dismissed tick can still be rerun with --tick.
 
 --pause skips every tick until --resume, also after a deployment. It interrupts
 no run. One that stops meanwhile is taken over after the pause.
@@ -42,8 +52,8 @@ zone: the next machine that calls the job sets it.
 
 These exit with 1 if the job has no history, or its state does not allow them.`,
 		Example: `  pawl job report
-  pawl job --rerun report
-  pawl job --rerun --tick 2030-01-31T03:00:00Z report
+  pawl job --rerun --all --wait report
+  pawl job --dismiss --tick 2030-01-31T03:00:00Z report
   pawl job --pause --reason 'database upgrade' report`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: g.completeJob,
@@ -51,9 +61,9 @@ These exit with 1 if the job has no history, or its state does not allow them.`,
 	}
 	f := c.Flags()
 	f.BoolVar(&o.asJSON, "json", false, "print a JSON object")
-	o.add(f)
 	f.BoolVar(&o.remove, "delete", false, "delete the history, the pause and the recorded time zone")
-	c.MarkFlagsMutuallyExclusive("json", "rerun", "pause", "resume", "delete")
+	o.add(c, "json", "delete")
+	c.MarkFlagsMutuallyExclusive("json", "delete")
 	return c
 }
 
@@ -81,7 +91,7 @@ func (o *jobFlags) execute(c *cobra.Command, g *globals, name string) error {
 	defer locks.Close()
 	ctx, stop := context.WithTimeout(c.Context(), g.timeout)
 	defer stop()
-	if o.remove || o.rerun || o.pause || o.resume {
+	if o.remove || o.hasAction() {
 		ctx = forwrite.Context(ctx)
 	}
 	if o.remove {
@@ -95,14 +105,14 @@ func (o *jobFlags) execute(c *cobra.Command, g *globals, name string) error {
 		return noHistory(name, r)
 	}
 	j := watch.JudgeJob(history, time.Now())
-	action := jobAction{g: g, locks: locks, r: r, job: j}
+	action := jobAction{actionFlags: &o.actionFlags, g: g, locks: locks, r: r, job: j}
 	switch {
-	case o.rerun:
-		return action.rerun(c, &o.actionFlags)
+	case o.changesTicks():
+		return action.rerunOrDismiss(c)
 	case o.pause:
-		return action.pause(ctx, o.reason)
+		return action.pauseJob(ctx)
 	case o.resume:
-		return action.resume(ctx)
+		return action.resumeJob(ctx)
 	case o.asJSON:
 		err = json.NewEncoder(console.JSONWriter{Writer: c.OutOrStdout()}).Encode(j.JSON())
 	default:

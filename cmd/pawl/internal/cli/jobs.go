@@ -17,6 +17,7 @@ import (
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/kubeconfig"
 	"github.com/pawl-lock/pawl/internal/command/watch"
+	"github.com/pawl-lock/pawl/internal/drivers/forwrite"
 )
 
 func newJobs(g *globals) *cobra.Command {
@@ -24,18 +25,22 @@ func newJobs(g *globals) *cobra.Command {
 	var actions actionFlags
 	c := &cobra.Command{
 		Use:   "jobs [PREFIX]",
-		Short: "List the scheduled jobs, or rerun, pause or resume many",
+		Short: "List the scheduled jobs, or repair, pause or resume many",
 		Long: `List the jobs whose name begins with PREFIX, sorted by name. A job is a Schedule
 of a Go program, or a 'pawl run --schedule'. 'pawl job NAME' shows the details.
 
---rerun, --pause and --resume apply to all those jobs, as in 'pawl job', and
-print a line for each that they change. --rerun leaves out the runs that a node
-is going to take over or retry. --pause keeps the reason of an earlier pause, and
---resume with --reason ends only the pauses that have that reason.
+--rerun, --dismiss, --pause and --resume apply to all those jobs, as in 'pawl
+job', and print a line for each change. --rerun leaves out the paused jobs, and
+without --all the runs that a node is going to take over or retry. --pause keeps
+the reason of an earlier pause, and --resume with --reason ends only the pauses
+that have that reason.
 
-They can be repeated after an error. Exit code 1: no job begins with PREFIX.`,
+They can be repeated after an error or an interruption. Exit code 1: no job
+begins with PREFIX, or --tick applies to none.`,
 		Example: `  pawl jobs --needs-attention
-  pawl jobs --rerun invoice:
+  pawl jobs --rerun --all --wait invoice:
+  pawl jobs --rerun --tick 2030-01-31T03:00:00Z --succeeded --dry-run invoice:
+  pawl jobs --dismiss --all invoice:
   pawl jobs --pause --reason 'database upgrade' invoice:
   pawl jobs --resume --reason 'database upgrade' invoice:`,
 		Args:              cobra.MaximumNArgs(1),
@@ -45,38 +50,42 @@ They can be repeated after an error. Exit code 1: no job begins with PREFIX.`,
 			if err := cmp.Or(g.checkKey("PREFIX", prefix), actions.parseForMany(c.Flags(), args)); err != nil {
 				return err
 			}
-			jobs, failure := g.readJobs(c.Context(), prefix)
-			if failure != nil && len(jobs) == 0 {
-				return failure
+			locks, r, err := g.read(c.Context())
+			if err != nil {
+				return err
+			}
+			defer locks.Close()
+			ctx := c.Context()
+			if actions.hasAction() {
+				ctx = forwrite.Context(ctx)
+			}
+			jobs, unread := g.readJobs(ctx, locks, r, prefix)
+			if unread != nil && len(jobs) == 0 {
+				return unread
 			}
 			if attentionOnly {
 				jobs = slices.DeleteFunc(jobs, func(j watch.Job) bool { return !j.NeedsAttention() })
 			}
 			switch {
-			case actions.rerun || actions.pause || actions.resume:
-				return cmp.Or(actions.applyToAll(c, g, jobs), failure)
+			case actions.hasAction() && len(jobs) == 0:
+				return &failure{code: exitConflict} // readJobs has said that
+			case actions.hasAction():
+				return cmp.Or(bulkAction{&actions, g, locks, r.target, prefix, jobs}.run(c), unread)
 			case asJSON:
-				return cmp.Or(printJobsJSON(c.OutOrStdout(), jobs), failure)
+				return cmp.Or(printJobsJSON(c.OutOrStdout(), jobs), unread)
 			}
-			return cmp.Or(printJobs(c.OutOrStdout(), jobs), failure)
+			return cmp.Or(printJobs(c.OutOrStdout(), jobs), unread)
 		},
 	}
 	c.Flags().BoolVar(&asJSON, "json", false, "print a JSON array")
 	c.Flags().BoolVar(&attentionOnly, "needs-attention", false,
-		"list only the jobs that are failing, overdue or paused, or have\nfailed or skipped ticks to rerun")
-	actions.add(c.Flags())
-	c.MarkFlagsMutuallyExclusive("json", "rerun", "pause", "resume")
-	c.MarkFlagsMutuallyExclusive("needs-attention", "rerun", "pause", "resume")
+		"list only the jobs that are failing, overdue or paused, or have\noutstanding ticks")
+	actions.add(c, "json", "needs-attention")
 	return c
 }
 
 // readJobs returns the jobs that could be read, also together with an error.
-func (g *globals) readJobs(ctx context.Context, prefix string) (jobs []watch.Job, failure error) {
-	locks, r, err := g.read(ctx)
-	if err != nil {
-		return nil, err
-	}
-	defer locks.Close()
+func (g *globals) readJobs(ctx context.Context, locks *pawl.Client, r *reader, prefix string) (jobs []watch.Job, failure error) {
 	ctx, stop := g.listing(ctx)
 	defer stop()
 	for history, err := range locks.Jobs(ctx, prefix) {
@@ -118,7 +127,7 @@ func printJobs(w io.Writer, jobs []watch.Job) error {
 	if len(jobs) == 0 {
 		return nil
 	}
-	rows := [][]string{{"NAME", "STATE", "LAST SUCCESS", "LAST RUN", "TOOK", "RUNNING", "NEXT TICK", "TO RERUN"}}
+	rows := [][]string{{"NAME", "STATE", "LAST SUCCESS", "LAST RUN", "TOOK", "RUNNING", "NEXT TICK", "OUTSTANDING", "RERUNS"}}
 	for _, j := range jobs {
 		success, last, took, running, next := "never", "-", "-", "-", "-"
 		if r := j.LastSuccess; r != nil {
@@ -136,13 +145,25 @@ func printJobs(w io.Writer, jobs []watch.Job) error {
 		if !j.Next.IsZero() {
 			next = relativeTime(j.Next)
 		}
-		toRerun := "-"
+		outstanding := "-"
 		if n := len(j.OutstandingTicks()); n > 0 {
-			toRerun = fmt.Sprint(n)
+			outstanding = fmt.Sprint(n)
 		}
-		rows = append(rows, []string{field(j.Name), j.State(), success, last, took, running, next, toRerun})
+		rows = append(rows, []string{field(j.Name), j.State(), success, last, took, running, next, outstanding, reruns(&j)})
 	}
 	return console.Table(w, rows)
+}
+
+// reruns says how many reruns of j are running and requested.
+func reruns(j *watch.Job) string {
+	var parts []string
+	if j.Running != nil && j.Running.RerunRequested {
+		parts = append(parts, "1 running")
+	}
+	if requested := slices.DeleteFunc(j.RerunnableTicks(), func(r pawl.JobRun) bool { return !r.RerunRequested }); len(requested) > 0 {
+		parts = append(parts, fmt.Sprint(len(requested), " requested"))
+	}
+	return cmp.Or(strings.Join(parts, ", "), "-")
 }
 
 // relativeTime formats t as "5m ago" or "in 5m".

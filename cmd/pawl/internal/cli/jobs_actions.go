@@ -5,14 +5,18 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
+	"github.com/pawl-lock/pawl/internal/client/history"
 	"github.com/pawl-lock/pawl/internal/command/watch"
 )
 
@@ -21,21 +25,13 @@ import (
 // concurrentChanges is how many jobs are changed at a time.
 const concurrentChanges = 16
 
-// jobChange is the action on one of the jobs.
-type jobChange struct {
-	job   *watch.Job
-	run   pawl.JobRun // to rerun
-	tried bool
-	err   error
-}
-
 // parseForMany is parse for pawl jobs, whose operands are args.
 func (o *actionFlags) parseForMany(f *pflag.FlagSet, args []string) error {
 	if err := o.parse(f); err != nil {
 		return err
 	}
 	switch {
-	case (o.rerun || o.pause || o.resume) && slices.Contains(args, ""):
+	case o.hasAction() && slices.Contains(args, ""):
 		return usage("PREFIX is empty (is a variable unset?). For all jobs, leave it out")
 	case f.Changed("reason") && !o.pause && !o.resume:
 		return usage("--reason applies only to --pause and --resume")
@@ -45,72 +41,69 @@ func (o *actionFlags) parseForMany(f *pflag.FlagSet, args []string) error {
 	return nil
 }
 
-// applyToAll changes the jobs that the action applies to, and prints what it has done.
-func (o *actionFlags) applyToAll(c *cobra.Command, g *globals, jobs []watch.Job) error {
-	if len(jobs) == 0 {
-		return &failure{code: exitConflict} // readJobs has said that
-	}
-	changes := o.changesOf(jobs)
-	if err := o.confirmOverlaps(c, g, changes); err != nil {
-		return err
-	}
-
-	locks, t, err := g.client(c.Context())
-	if err != nil {
-		return err
-	}
-	defer locks.Close()
-	failed := o.applyConcurrently(c.Context(), g, locks, changes)
-
-	rows := [][]string{{"NAME", "RESULT"}}
-	unknown := 0
-	for _, change := range changes {
-		switch {
-		case isRefusal(change.err):
-			g.log.alert(refusalText(change.err))
-			failed = cmp.Or(failed, change.err)
-		case errors.Is(change.err, pawl.ErrUnknown):
-			unknown++
-			rows = append(rows, []string{field(change.job.Name), "unknown: the backend has not confirmed the change"})
-		case change.tried && change.err == nil:
-			rows = append(rows, []string{field(change.job.Name), console.Escape(o.describe(change))})
-		}
-	}
-	if len(rows) > 1 {
-		err = console.Table(c.OutOrStdout(), rows)
-	}
-	summary := fmt.Sprintf("changed %d of %d jobs in %s", len(rows)-1-unknown, len(jobs), t)
-	if unknown > 0 {
-		summary += fmt.Sprintf("; %d more may have changed", unknown)
-	}
-	if failed == nil && len(changes) < len(jobs) {
-		summary += "; the others " + o.whyLeftOut()
-	}
-	g.log.note("%s", summary)
-
-	switch {
-	case isRefusal(failed):
-		return &failure{code: exitConflict}
-	case failed != nil:
-		return t.jobFailure(failed)
-	}
-	return err
+// bulkAction changes the jobs that pawl jobs has just listed.
+type bulkAction struct {
+	*actionFlags
+	g      *globals
+	locks  *pawl.Client
+	target target
+	prefix string
+	jobs   []watch.Job
 }
 
-// changesOf returns a change for each job that the action applies to.
-func (o *actionFlags) changesOf(jobs []watch.Job) []jobChange {
+// run changes the jobs that the action applies to, and prints what it has done.
+func (a bulkAction) run(c *cobra.Command) error {
+	ctx, changes := c.Context(), a.changes()
+	if a.changesTicks() {
+		if err := a.each(ctx, "reading", changes, a.preview); err != nil {
+			return a.target.jobFailure(err)
+		}
+		if err := a.confirmOverlaps(c, changes); err != nil {
+			return err
+		}
+	}
+
+	failed := a.each(ctx, "changing", changes, a.apply)
+	if err := a.print(c.OutOrStdout(), changes, failed == nil); err != nil {
+		return err
+	}
+	a.noteRefusals(changes)
+	if failed != nil {
+		return a.target.jobFailure(failed)
+	}
+	operand := ""
+	if a.prefix != "" {
+		operand = nameOperand(a.prefix)
+	}
+	a.noteRemaining(a.g, a.target, a.jobs, changes, "jobs", operand)
+
+	// Jobs differ, so a tick need not apply to each. If it applies to none, the user has named a wrong one.
+	isDone := func(c jobChange) bool { return c.applied || isNeedless(c.err) }
+	switch {
+	case len(changes) > 0 && !slices.ContainsFunc(changes, isDone):
+		return &failure{code: exitConflict}
+	case a.wait && !a.dryRun:
+		return awaitReruns(ctx, c.OutOrStdout(), a.g, a.locks, a.target, changes)
+	}
+	return nil
+}
+
+// changes returns a change for each job that the action may apply to.
+func (a bulkAction) changes() []jobChange {
 	var changes []jobChange
-	for i := range jobs {
-		change, applies := jobChange{job: &jobs[i]}, false
+	for i := range a.jobs {
+		change, applies := jobChange{job: &a.jobs[i]}, false
 		switch j := change.job; {
-		case o.pause:
+		case a.pause:
 			applies = j.Pause == nil
-		case o.resume:
-			applies = j.Pause != nil && (o.reason == "" || o.reason == j.Pause.Reason)
-		case j.Pause == nil:
-			change.run, applies = o.toRerun(j)
-			continues := !change.run.NextAttempt.IsZero() && !j.External && !j.Troubled()
-			applies = applies && !continues && (!o.hasAttempt || o.attempt == change.run.Attempt)
+		case a.resume:
+			applies = j.Pause != nil && (a.reason == "" || a.reason == j.Pause.Reason)
+		case a.dismiss || j.Pause == nil:
+			change.selection, applies = a.selectTicks(j)
+			if run, ok := j.RerunnableTick(change.selection.Tick); ok && !a.succeeded {
+				continues := a.rerun && !run.NextAttempt.IsZero() && !run.RerunRequested && !j.External && !j.Troubled()
+				applies = !continues && (a.attempt == nil || *a.attempt == run.Attempt)
+			}
 		}
 		if applies {
 			changes = append(changes, change)
@@ -119,41 +112,38 @@ func (o *actionFlags) changesOf(jobs []watch.Job) []jobChange {
 	return changes
 }
 
-// confirmOverlaps asks once if any rerun may overlap an earlier run.
-func (o *actionFlags) confirmOverlaps(c *cobra.Command, g *globals, changes []jobChange) error {
-	var attempts []int
-	for _, change := range changes {
-		if warning := change.job.RerunWarning(change.run); o.rerun && warning != "" && !change.run.RerunRequested {
-			g.log.alert(fmt.Sprintf("%q: %s", change.job.Name, warning))
-			attempts = append(attempts, change.run.Attempt)
+// each calls step for the changes that were not refused. It stops when the backend fails, and returns that error.
+func (a bulkAction) each(ctx context.Context, doing string, changes []jobChange,
+	step func(context.Context, *pawl.Client, *jobChange) error) error {
+	var begun atomic.Int64
+	defer a.g.showStatus(func() string { return fmt.Sprintf("%s job %d of %d", doing, begun.Load(), len(changes)) })()
+
+	return a.g.forEachJob(ctx, len(changes), func(ctx context.Context, i int) error {
+		begun.Add(1)
+		change := &changes[i]
+		if change.err == nil {
+			change.err = step(ctx, a.locks, change)
 		}
-	}
-	switch {
-	case len(attempts) == 0, o.hasAttempt:
-	case !isTerminal(c.InOrStdin()):
-		slices.Sort(attempts)
-		return usage("no rerun was requested. To request them anyway, add --attempt N for each of the attempts %v, "+
-			"and then repeat this command for the other jobs", slices.Compact(attempts))
-	case !confirm(c.InOrStdin(), c.OutOrStdout(), "Rerun anyway?"):
-		return &failure{code: exitConflict, text: "no rerun was requested"}
-	}
-	return nil
+		if isRefusal(change.err) {
+			return nil
+		}
+		return change.err
+	})
 }
 
-// applyConcurrently tries the changes until the backend fails, and returns that error.
-func (o *actionFlags) applyConcurrently(ctx context.Context, g *globals, locks *pawl.Client, changes []jobChange) error {
+// forEachJob calls f concurrently for the indexes below n, each within --store-timeout. It stops at the first error.
+func (g *globals) forEachJob(ctx context.Context, n int, f func(ctx context.Context, i int) error) error {
 	going, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	var workers sync.WaitGroup
 	for first := range concurrentChanges {
 		workers.Go(func() {
-			for i := first; i < len(changes) && going.Err() == nil; i += concurrentChanges {
+			for i := first; i < n && going.Err() == nil; i += concurrentChanges {
 				request, cancel := context.WithTimeout(ctx, g.timeout)
-				changes[i].tried, changes[i].err = true, o.apply(request, locks, changes[i])
-				cancel()
-				if err := changes[i].err; err != nil && !isRefusal(err) {
+				if err := f(request, i); err != nil {
 					stop(err)
 				}
+				cancel()
 			}
 		})
 	}
@@ -161,45 +151,130 @@ func (o *actionFlags) applyConcurrently(ctx context.Context, g *globals, locks *
 	return context.Cause(going)
 }
 
-func (o *actionFlags) apply(ctx context.Context, locks *pawl.Client, change jobChange) error {
-	switch name := change.job.Name; {
-	case o.pause:
-		return locks.PauseJob(ctx, name, operatorName(), o.reason)
-	case o.resume:
-		return locks.ResumeJob(ctx, name)
-	default:
-		return locks.RerunJob(ctx, name, change.run.Tick, change.run.Attempt)
+// confirmOverlaps asks once if any rerun may overlap an earlier run.
+func (a bulkAction) confirmOverlaps(c *cobra.Command, changes []jobChange) error {
+	attempts := map[int]bool{}
+	for i := range changes {
+		ticks, warning := a.overlaps(&changes[i])
+		if len(ticks) > 0 {
+			a.g.log.alert(fmt.Sprintf("%q: %s", changes[i].job.Name, warning))
+		}
+		for _, r := range ticks {
+			attempts[r.Attempt] = true
+		}
 	}
+	switch {
+	case len(attempts) == 0, a.attempt != nil, a.dryRun:
+	case !isTerminal(c.InOrStdin()):
+		return usage("no rerun was requested. To request them anyway, add --attempt N for each of the attempts %v, "+
+			"and then repeat this command for the other jobs", slices.Sorted(maps.Keys(attempts)))
+	case !confirm(c.InOrStdin(), c.OutOrStdout(), "Rerun anyway?"):
+		return &failure{code: exitConflict, text: "no rerun was requested"}
+	}
+	return nil
 }
 
-// isRefusal reports whether err concerns only one job, which has changed since it was listed.
-func isRefusal(err error) bool {
-	return errors.Is(err, pawl.ErrInvalid) || errors.Is(err, pawl.ErrNotHeld)
+// print prints a line for each job or tick that the action has applied to, and their number.
+func (a bulkAction) print(w io.Writer, changes []jobChange, isComplete bool) (err error) {
+	rows := [][]string{{"NAME", "RESULT"}}
+	var changed, unknown int
+	for i := range changes {
+		change := &changes[i]
+		var results []string
+		switch {
+		case errors.Is(change.err, pawl.ErrUnknown):
+			unknown++
+			results = []string{"unknown: the backend has not confirmed the change"}
+		case change.applied:
+			results = a.describe(change)
+			if a.rerun && slices.ContainsFunc(change.ticks, needsNode) || !a.rerun && len(results) > 0 {
+				changed++
+			}
+		}
+		for _, result := range results {
+			rows = append(rows, []string{field(change.job.Name), console.Escape(result)})
+		}
+	}
+	if len(rows) > 1 {
+		err = console.Table(w, rows)
+	}
+
+	summary := fmt.Sprintf("%s %d of %d jobs in %s", a.did("changed", "would change"), changed, len(a.jobs), a.target)
+	if unknown > 0 {
+		summary += fmt.Sprintf("; %d more may have changed", unknown)
+	}
+	if isComplete && len(changes) < len(a.jobs) {
+		summary += fmt.Sprintf("; %d %s", len(a.jobs)-len(changes), a.whyLeftOut())
+	}
+	a.g.log.note("%s", summary)
+	return err
 }
 
 // describe says what a change has done.
-func (o *actionFlags) describe(change jobChange) string {
+func (a bulkAction) describe(change *jobChange) (results []string) {
 	switch j := change.job; {
-	case o.pause && j.Running != nil:
-		return "paused; the run on " + j.Running.Node + " continues"
-	case o.pause:
-		return "paused"
-	case o.resume:
-		return "resumed from: " + j.Pause.Reason
-	default:
-		return fmt.Sprintf("requested a rerun of the tick %s: %s", localTick(change.run.Tick), j.RerunTiming(change.run))
+	case a.pause && j.Running != nil:
+		return []string{a.did("paused", "would be paused") + "; the run on " + j.Running.Node + " continues"}
+	case a.pause:
+		return []string{a.did("paused", "would be paused")}
+	case a.resume:
+		return []string{a.did("resumed", "would be resumed") + " from: " + j.Pause.Reason}
 	}
+	for _, r := range change.ticks {
+		results = append(results, a.describeTick(change, r))
+	}
+	return results
 }
 
-// whyLeftOut describes the jobs that the action does not apply to.
-func (o *actionFlags) whyLeftOut() string {
+// whyLeftOut describes the jobs that have no change.
+func (a bulkAction) whyLeftOut() string {
 	switch {
-	case o.pause:
+	case a.pause:
 		return "were paused already"
-	case o.resume && o.reason != "":
+	case a.resume && a.reason != "":
 		return "have no pause with that reason"
-	case o.resume:
+	case a.resume:
 		return "were not paused"
+	case a.dismiss:
+		return "have no such tick to dismiss"
 	}
 	return "are paused, or have no such tick to rerun"
+}
+
+// maxReasons bounds the output of noteRefusals.
+const maxReasons = 10
+
+// noteRefusals prints why jobs have refused the action: one job for each reason, the most frequent first.
+func (a bulkAction) noteRefusals(changes []jobChange) {
+	var groups [][]error
+	index := map[string]int{}
+	for _, c := range changes {
+		if !isRefusal(c.err) {
+			continue
+		}
+		reason := c.err.Error()
+		if refusal, ok := errors.AsType[*history.Refusal](c.err); ok {
+			reason = refusal.Text
+		}
+		if _, ok := index[reason]; !ok {
+			index[reason], groups = len(groups), append(groups, nil)
+		}
+		groups[index[reason]] = append(groups[index[reason]], c.err)
+	}
+
+	slices.SortStableFunc(groups, func(a, b []error) int { return cmp.Compare(len(b), len(a)) })
+	for _, errs := range groups[:min(len(groups), maxReasons)] {
+		text := refusalText(errs[0])
+		if len(errs) > 1 {
+			text += fmt.Sprintf(" (and likewise %d more)", len(errs)-1)
+		}
+		if isNeedless(errs[0]) {
+			a.g.log.note("%s", text)
+		} else {
+			a.g.log.alert(text)
+		}
+	}
+	if more := len(groups) - maxReasons; more > 0 {
+		a.g.log.alert(fmt.Sprintf("further jobs were left out, for %d other reasons", more))
+	}
 }

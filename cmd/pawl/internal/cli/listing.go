@@ -29,24 +29,32 @@ func (g *globals) listing(ctx context.Context) (_ context.Context, stop func()) 
 // showProgress shows on a terminal, once a second, how long a listing has taken, and how many responses it has reported
 // through the returned context. hide erases that line.
 func (g *globals) showProgress(ctx context.Context) (_ context.Context, hide func()) {
+	var responses atomic.Int64
+	began := time.Now()
+	return progress.Observe(ctx, func() { responses.Add(1) }), g.showStatus(func() string {
+		text := "scanning the backend for " + console.Short(time.Since(began).Round(time.Second))
+		if n := responses.Load(); n > 0 {
+			text += fmt.Sprintf(" (responses: %d)", n)
+		}
+		return text
+	})
+}
+
+// showStatus shows on a terminal, once a second, the line that text returns. hide erases it, and may be called again.
+func (g *globals) showStatus(text func() string) (hide func()) {
 	if g.log.quiet || g.log.format == "json" || !term.IsTerminal(int(os.Stderr.Fd())) {
-		return ctx, func() {}
+		return func() {}
 	}
 
-	var responses atomic.Int64
 	var wg sync.WaitGroup
-	shown, cancel := context.WithCancel(ctx)
+	shown, cancel := context.WithCancel(context.Background())
 	wg.Go(func() {
 		defer g.log.clearStatus()
-		for began := time.Now(); task.Sleep(shown, time.Second); {
-			text := "pawl: scanning the backend for " + console.Short(time.Since(began).Round(time.Second))
-			if n := responses.Load(); n > 0 {
-				text += fmt.Sprintf(" (responses: %d)", n)
-			}
-			g.log.setStatus(text)
+		for task.Sleep(shown, time.Second) {
+			g.log.setStatus("pawl: " + text())
 		}
 	})
-	return progress.Observe(ctx, func() { responses.Add(1) }), func() {
+	return func() {
 		cancel()
 		wg.Wait()
 	}

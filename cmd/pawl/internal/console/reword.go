@@ -10,7 +10,7 @@ var rewordings = [][2]string{
 	// The client.
 	{"Options.Holder and Options.Note have", "the holder's name and --reason have"},
 	{"delete it with DeleteJob or pawl job --delete", "delete it with pawl job --delete"},
-	{"with 'pawl delete-result --tick' or DeleteResult", "with 'pawl delete-result --tick'"},
+	{"--succeeded or TickSelection.Succeeded", "--succeeded"},
 	{"not a ticket of Lease.Detach", "not a ticket of pawl acquire"},
 
 	// Cron expressions.

@@ -1,0 +1,168 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+
+	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/internal/client/history"
+	"github.com/pawl-lock/pawl/internal/command/watch"
+)
+
+// This file has what --rerun and --dismiss do to the ticks of one job, for both pawl job and pawl jobs.
+
+// jobChange is the action on one job.
+type jobChange struct {
+	job       *watch.Job // as it was before
+	selection pawl.TickSelection
+	ticks     []pawl.JobRun // the selected ones, as they are after the action
+
+	applied bool
+	err     error
+}
+
+// selectTicks returns what the flags select in j. It is false if they select nothing.
+func (o *actionFlags) selectTicks(j *watch.Job) (pawl.TickSelection, bool) {
+	s := pawl.TickSelection{Tick: o.tick, All: o.all, Attempt: o.attempt, Succeeded: o.succeeded}
+	switch {
+	case o.all:
+		isRequested := func(r pawl.JobRun) bool { return r.RerunRequested }
+		return s, len(j.OutstandingTicks()) > 0 || o.dismiss && slices.ContainsFunc(j.RerunnableTicks(), isRequested)
+	case !o.tick.IsZero():
+	case j.Rerunnable != nil && j.Rerunnable.SkipReason != pawl.SkippedPaused:
+		s.Tick = j.Rerunnable.Tick
+	case o.wait && j.Running != nil && j.Running.RerunRequested: // The same command was interrupted.
+		s.Tick = j.Running.Tick
+	}
+	return s, !s.Tick.IsZero()
+}
+
+// preview sets c.ticks and changes nothing. A later apply then fails if a single tick has had a further attempt, since
+// the user has not confirmed the rerun of that one.
+func (o *actionFlags) preview(ctx context.Context, locks *pawl.Client, c *jobChange) (err error) {
+	s := c.selection
+	s.DryRun = true
+	c.ticks, err = o.changeTicks(ctx, locks, c.job.Name, s)
+	if err == nil && !s.All && !s.Succeeded {
+		c.selection.Attempt = new(c.ticks[0].Attempt)
+	}
+	return err
+}
+
+func (o *actionFlags) apply(ctx context.Context, locks *pawl.Client, c *jobChange) (err error) {
+	switch {
+	case o.dryRun:
+	case o.pause:
+		err = locks.PauseJob(ctx, c.job.Name, operatorName(), o.reason)
+	case o.resume:
+		err = locks.ResumeJob(ctx, c.job.Name)
+	case o.dismiss || slices.ContainsFunc(c.ticks, needsNode):
+		var ticks []pawl.JobRun
+		if ticks, err = o.changeTicks(ctx, locks, c.job.Name, c.selection); err == nil {
+			c.ticks = ticks
+		} else if o.rerun && isNeedless(err) { // A node has served an earlier request since the preview.
+			err = nil
+		}
+	}
+	c.applied = err == nil
+	return err
+}
+
+// needsNode reports whether a tick in the result of a rerun waits for a node.
+func needsNode(r pawl.JobRun) bool { return r.RerunRequested && r.Outcome != pawl.OutcomeRunning }
+
+func (o *actionFlags) changeTicks(ctx context.Context, locks *pawl.Client, name string, s pawl.TickSelection) ([]pawl.JobRun, error) {
+	if o.dismiss {
+		return locks.DismissTicks(ctx, name, s)
+	}
+	return locks.RerunTicks(ctx, name, s)
+}
+
+// isRefusal reports whether err concerns only one job, whose state does not allow the action.
+func isRefusal(err error) bool {
+	return errors.Is(err, pawl.ErrInvalid) || errors.Is(err, pawl.ErrNotHeld)
+}
+
+// isNeedless reports whether an action was refused because the tick is already as it would leave it.
+func isNeedless(err error) bool {
+	refusal, ok := errors.AsType[*history.Refusal](err)
+	return ok && refusal.Needless
+}
+
+// overlaps returns the ticks whose new requests may make a rerun overlap an earlier run, and the first reason.
+func (o *actionFlags) overlaps(c *jobChange) (ticks []pawl.JobRun, warning string) {
+	for _, r := range c.ticks {
+		if before, _ := c.job.RerunnableTick(r.Tick); !o.rerun || !needsNode(r) || before.RerunRequested {
+			continue
+		}
+		if why := c.job.RerunWarning(r); why != "" {
+			ticks, warning = append(ticks, r), cmp.Or(warning, why)
+		}
+	}
+	return ticks, warning
+}
+
+// describeTick says what the action has done to r, which is one of c.ticks.
+func (o *actionFlags) describeTick(c *jobChange, r pawl.JobRun) string {
+	tick := "the tick " + localTick(r.Tick)
+	before, _ := c.job.RerunnableTick(r.Tick)
+	switch {
+	case o.dismiss && r.Dismissed && before.RerunRequested:
+		return o.did("withdrew the request for ", "would withdraw the request for ") + tick + o.did(", and dismissed it", ", and dismiss it")
+	case o.dismiss && r.Dismissed:
+		return o.did("dismissed ", "would dismiss ") + tick
+	case o.dismiss:
+		return o.did("withdrew the request for ", "would withdraw the request for ") + tick
+	case needsNode(r):
+		return o.did("requested a rerun of ", "would request a rerun of ") + tick + ": " + c.job.RerunTiming(r)
+	case r.Outcome == pawl.OutcomeRunning || o.all:
+		return "the rerun of " + tick + " has begun"
+	case r.Outcome == pawl.OutcomeSucceeded:
+		return fmt.Sprintf("%s was repeated already. To run it once more, add --attempt %d", tick, r.Attempt)
+	}
+	return fmt.Sprintf("%s was repeated already, and attempt %d has not succeeded. Rerun that without --succeeded", tick, r.Attempt)
+}
+
+// noteRemaining tells the user what an action has not covered. command is "job" or "jobs", and operand is the one that it got.
+func (o *actionFlags) noteRemaining(g *globals, t target, jobs []watch.Job, changes []jobChange, command, operand string) {
+	selected := map[*watch.Job][]pawl.JobRun{}
+	for _, c := range changes {
+		selected[c.job] = c.ticks
+	}
+
+	var alone, paused, running int
+	for i := range jobs {
+		j := &jobs[i]
+		if j.Running != nil && j.Running.RerunRequested {
+			running++
+		}
+		for _, r := range j.OutstandingTicks() {
+			isSelected := slices.ContainsFunc(selected[j], func(s pawl.JobRun) bool { return s.Tick.Equal(r.Tick) })
+			switch {
+			case j.Pause != nil:
+				paused++
+			case !isSelected && !r.RerunRequested && r.Outcome != pawl.OutcomeRunning:
+				alone++
+			}
+		}
+	}
+
+	if o.dismiss && running > 0 {
+		g.log.note("reruns that have started, and continue: %d", running)
+	}
+	if !o.rerun || !o.tick.IsZero() {
+		return
+	}
+	if paused > 0 {
+		g.log.note("outstanding ticks that cannot be rerun, because their jobs are paused: %d", paused)
+	}
+	if alone > 0 && !g.log.quiet {
+		g.log.print(slog.LevelWarn, fmt.Sprintf("outstanding ticks that this leaves alone: %d. To rerun them, run%s:", alone, passwordNote(t)),
+			strings.TrimRight(fmt.Sprintf("  pawl %s %s --rerun --all %s", command, t.flags(), operand), " "))
+	}
+}

@@ -1,0 +1,166 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
+	"github.com/pawl-lock/pawl/internal/command/watch"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
+	"github.com/pawl-lock/pawl/internal/drivers/forwrite"
+	"github.com/pawl-lock/pawl/internal/task"
+)
+
+// This file has --wait, which polls the jobs until their reruns have ended.
+
+const (
+	minPollInterval    = time.Second
+	pollIntervalPerJob = 5 * time.Millisecond // 10,000 pending jobs are read every 50 s
+	maxPollOutage      = time.Minute          // allows for a failover
+
+	exitRerunFailed = 2
+)
+
+// rerunWait has the outcomes of the reruns that one command waits for.
+type rerunWait struct {
+	locks *pawl.Client
+
+	mu        sync.Mutex
+	succeeded int
+	failures  [][]string // the job, the tick and the reason
+}
+
+// awaitReruns blocks until the reruns of changes have ended, and prints those that have not succeeded.
+func awaitReruns(ctx context.Context, out io.Writer, g *globals, locks *pawl.Client, t target, changes []jobChange) error {
+	pending := slices.DeleteFunc(slices.Clone(changes), func(c jobChange) bool { return !c.applied })
+	total := 0
+	for _, c := range pending {
+		total += len(c.ticks)
+	}
+	if total == 0 {
+		return nil
+	}
+
+	w := &rerunWait{locks: locks}
+	hide := g.showStatus(func() string {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		return fmt.Sprintf("waiting for %d of %d reruns (failed: %d)", total-w.succeeded-len(w.failures), total, len(w.failures))
+	})
+	unreadable := w.pollAll(forwrite.Context(ctx), g, pending)
+	hide()
+
+	if len(w.failures) > 0 {
+		slices.SortFunc(w.failures, slices.Compare)
+		if err := console.Table(out, append([][]string{{"NAME", "TICK", "FAILURE"}}, w.failures...)); err != nil {
+			return err
+		}
+	}
+	summary := fmt.Sprintf("%d of %d reruns have succeeded", w.succeeded, total)
+	switch {
+	case unreadable != nil:
+		g.log.note("%s so far; the other requests stay", summary)
+		return t.jobFailure(unreadable)
+	case len(w.failures) > 0:
+		return &failure{code: exitRerunFailed, text: summary}
+	}
+	g.log.note("%s", summary)
+	return nil
+}
+
+// pollAll returns when nothing is pending, or when the backend has failed for too long.
+func (w *rerunWait) pollAll(ctx context.Context, g *globals, pending []jobChange) error {
+	var failingSince time.Time
+	for {
+		err := g.forEachJob(ctx, len(pending), func(ctx context.Context, i int) error { return w.poll(ctx, &pending[i]) })
+		pending = slices.DeleteFunc(pending, func(c jobChange) bool { return len(c.ticks) == 0 })
+		switch {
+		case len(pending) == 0:
+			return nil
+		case err == nil:
+			failingSince = time.Time{}
+		case driverkit.Permanent(err), !failingSince.IsZero() && time.Since(failingSince) >= maxPollOutage:
+			return err
+		case failingSince.IsZero():
+			failingSince = time.Now()
+		}
+
+		if !task.Sleep(ctx, max(minPollInterval, time.Duration(len(pending))*pollIntervalPerJob)) {
+			return context.Cause(ctx)
+		}
+	}
+}
+
+// poll reads a job, and removes from c.ticks those whose reruns have ended.
+func (w *rerunWait) poll(ctx context.Context, c *jobChange) error {
+	read, err := w.locks.Job(ctx, c.job.Name)
+	if err != nil {
+		return err
+	}
+	j := watch.JudgeJob(read, time.Now())
+	for i, requested := range slices.Backward(c.ticks) {
+		ended, failure, err := w.outcome(ctx, &j, requested)
+		if err != nil {
+			return err
+		}
+		if ended {
+			c.ticks = slices.Delete(c.ticks, i, i+1)
+			w.count(j.Name, requested.Tick, failure)
+		}
+	}
+	return nil
+}
+
+func (w *rerunWait) count(job string, tick time.Time, failure string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if failure == "" {
+		w.succeeded++
+	} else {
+		w.failures = append(w.failures, []string{field(job), localTick(tick), console.Escape(failure)})
+	}
+}
+
+// outcome says what has become of a tick that RerunTicks has returned. failure is empty if it has succeeded.
+func (w *rerunWait) outcome(ctx context.Context, j *watch.Job, requested pawl.JobRun) (ended bool, failure string, _ error) {
+	const withdrawn = "its request was withdrawn, or has lapsed"
+	last, isRerunnable := j.RerunnableTick(requested.Tick)
+	awaitsNode := last.RerunRequested || !last.NextAttempt.IsZero() && last.Outcome != pawl.OutcomeFailed
+	switch {
+	case !watch.HasHistory(j.Job):
+		return true, "its job was deleted", nil
+	case j.Running != nil && j.Running.Tick.Equal(requested.Tick), awaitsNode && j.Pause == nil:
+		return false, "", nil
+	case awaitsNode:
+		return true, "its job was paused", nil
+	case isRerunnable && needsNode(requested) && last.Attempt <= requested.Attempt:
+		return true, withdrawn, nil
+	case isRerunnable:
+		return true, fmt.Sprintf("attempt %d: %s", last.Attempt, cmp.Or(last.Error, last.Outcome)), nil
+	case requested.Outstanding: // It was on the list until it succeeded.
+		return true, "", nil
+	}
+
+	// Any other tick also leaves the list when its request ends without a run.
+	isRerun := func(r pawl.JobRun) bool {
+		isNew := r.Attempt > requested.Attempt || !needsNode(requested)
+		return r.Tick.Equal(requested.Tick) && r.Outcome == pawl.OutcomeSucceeded && isNew
+	}
+	if slices.ContainsFunc(j.Recent(), isRerun) {
+		return true, "", nil
+	}
+	found, err := w.locks.RerunTicks(ctx, j.Name, pawl.TickSelection{Tick: requested.Tick, Succeeded: true, DryRun: true})
+	switch {
+	case slices.ContainsFunc(found, isRerun):
+		return true, "", nil
+	case err != nil && !isRefusal(err):
+		return false, "", err
+	}
+	return true, withdrawn, nil
+}
