@@ -42,8 +42,8 @@ func (s *shop) press(action string, says ...string) string {
 	return find("action", dialog)
 }
 
-// submit posts the form of an action.
-func (s *shop) submit(target, confirm, reason string, as func(*http.Request), status int) {
+// submit posts the form of an action, and returns the page to which that leads.
+func (s *shop) submit(target, confirm, reason string, as func(*http.Request), status int) (page string) {
 	s.t.Helper()
 	w := s.request("POST", target, func(r *http.Request) {
 		r.Body = io.NopCloser(strings.NewReader(url.Values{"confirm": {confirm}, "reason": {reason}}.Encode()))
@@ -53,10 +53,12 @@ func (s *shop) submit(target, confirm, reason string, as func(*http.Request), st
 	if w.Code != status {
 		s.t.Errorf("%s: status %d, want %d: %s", target, w.Code, status, words(w.Body.String()))
 	}
+	page = "/" + w.Header().Get("Location")
 	if w.Code == http.StatusSeeOther {
-		says := map[string]string{"rerun": "You requested a rerun", "pause": "You paused", "resume": "You resumed"}
-		s.wants("/"+w.Header().Get("Location"), says[confirm])
+		says := map[string]string{"rerun": "You requested a rerun", "dismiss": "You ", "pause": "You paused", "resume": "You resumed"}
+		s.wants(page, says[confirm])
 	}
+	return page
 }
 
 func TestRerunsTheAttemptThatWasShown(t *testing.T) {
@@ -73,7 +75,7 @@ func TestRerunsTheAttemptThatWasShown(t *testing.T) {
 		time.Sleep(time.Minute)
 		form := s.press("rerun", "no paper", "within seconds")
 		s.submit(form, "rerun", "refilled", asAnn, http.StatusSeeOther)
-		s.wants(reportPage, "Rerunrequested")
+		s.wants(reportPage, "Rerunof the tick 00:00:00, requested")
 		s.submit(form, "rerun", "", asAnn, http.StatusConflict)
 		time.Sleep(time.Minute)
 		s.submit(form, "rerun", "", asAnn, http.StatusConflict)
@@ -123,7 +125,7 @@ func TestPausedJobIsNeitherFailingNorOverdue(t *testing.T) {
 		s.wants(reportPage, "skipped3 ticks up to this one: the job was paused")
 		stop()
 		time.Sleep(15 * time.Minute)
-		s.wants("/", "reportpausedby ann")
+		s.wants("/", "reportpaused1by ann")
 		s.wantsMetrics(`pawl_job_paused{store="main",name="report"} 1`, `pawl_job_failing{store="main",name="report"} 0`,
 			`pawl_job_overdue{store="main",name="report"} 0`)
 		if text := stream(s, "/live?job=1&store=main&name=report"); !strings.Contains(text, "is paused") {
@@ -195,7 +197,7 @@ func TestWarnsOfAHungRun(t *testing.T) {
 		time.Sleep(3 * time.Minute)
 		const warning = "the earlier run may still execute"
 		s.submit(s.press("rerun", warning), "rerun", "", asAnn, http.StatusSeeOther)
-		s.wants(reportPage, "requested: it needs another node")
+		s.wants(reportPage, "ago: it needs another node")
 		defer s.replica(node)()
 		time.Sleep(time.Minute)
 		s.press("rerun", "no paper", warning)
@@ -224,11 +226,11 @@ func TestRerunsAnEarlierTick(t *testing.T) {
 			return nil
 		})()
 		time.Sleep(90 * time.Minute)
-		s.wants(reportPage, "report is ok", "Ticks that can be rerun", "failedno paper")
-		s.wants("/?jobs=all", "ticks that can be rerun: 1")
+		s.wants(reportPage, "report is ok", "Ticks that can be rerun", "failedoutstandingno paper")
+		s.wants("/?jobs=all", "reportok1")
 		form := s.press("rerun", "no paper", "within seconds")
 		s.submit(form, "rerun", "", asAnn, http.StatusSeeOther)
-		s.wants(reportPage, "faileda rerun is requested")
+		s.wants(reportPage, "failedoutstanding, rerun requested")
 		s.submit(form, "rerun", "", asAnn, http.StatusConflict)
 		time.Sleep(time.Hour)
 		s.submit(form, "rerun", "", asAnn, http.StatusConflict)

@@ -62,14 +62,20 @@ func (s *pageData) jobPresent(j *watch.Job) g.Node {
 		out = append(out, fact("Problem", text(why)))
 	}
 	if r := j.Running; r != nil {
-		out = append(out, fact("Running", text("for "), el("b", s.Ago(r.Started)), text(s.runDetails(r)+". "),
+		out = append(out, fact("Running", when(r.RerunRequested, func() g.Node { return text("a rerun ") }),
+			text("for "), el("b", s.Ago(r.Started)), text(s.runDetails(r)+". "),
 			anchor(s.To("lock", &watch.Lock{Backend: j.Backend, Name: j.Name}, ""), text("See its lock"))))
 	}
 	if j.Last != nil {
 		out = append(out, fact("Last run", bold(j.Last.Outcome), text(s.runDetails(j.Last)), runError(j.Last)))
 	}
-	if status := j.RerunStatus(); status != "" {
-		out = append(out, fact("Rerun", text(status)))
+	if j.Outstanding > 0 {
+		out = append(out, fact("Outstanding", anchor("#ticks", text(j.DescribeOutstanding(s.tickTime)))))
+	}
+	if len(j.Requested) > 0 {
+		first := j.Requested[0]
+		out = append(out, fact("Rerun", text("of "+j.DescribeRequested(s.tickTime)+", requested "),
+			el("b", s.Ago(first.RequestedAt), text(" ago")), text(": "+j.RerunTiming(first))))
 	}
 	next := nodes{s.nextTick(j)}
 	if !j.Next.IsZero() {
@@ -139,19 +145,23 @@ func (s *pageData) recentRuns() g.Node {
 func (s *pageData) rerunnableTicks(j *watch.Job) g.Node {
 	row := func(r pawl.JobRun) g.Node {
 		details := watch.TickDetails(&r)
+		status := nodes{text(watch.TickStatus(&r))}
+		if r.RerunRequested {
+			status = append(status, text(" "), s.Ago(r.RequestedAt), text(" ago"))
+		}
 		action := when(s.Breaker != "" && mayRerun(j, r), func() g.Node {
 			return anchor(actionLink(actionRerun, j, subjectOfRerun(r)), text("Rerun…"))
 		})
-		return el("tr", el("td", class("tick"), attr("title", plan.Format(r.Tick)), bold(s.Clock(r.Tick.Local()))),
-			el("td", class("state"), text(r.Outcome)), el("td", class("rerun"), action),
+		return el("tr", el("td", class("tick"), attr("title", plan.Format(r.Tick)), bold(s.tickTime(r.Tick))),
+			el("td", class("state"), text(r.Outcome)), el("td", class("status"), status), el("td", class("rerun"), action),
 			el("td", class("why"), attr("title", details), text(watch.Abbreviate(details))))
 	}
 	ticks := j.RerunnableTicks()
 	return when(len(ticks) > 0, func() g.Node {
 		head := el("tr", el("th", class("tick"), text("Tick")), el("th", class("state"), text("Outcome")),
-			el("th", class("rerun"), text("Action")), el("th", class("why"), text("Details")))
-		return nodes{el("h2", text("Ticks that can be rerun")), el("table", class("runs"),
-			attr("aria-label", "Ticks that can be rerun"), el("thead", head), el("tbody", g.Map(ticks, row)))}
+			el("th", class("status"), text("Status")), el("th", class("rerun"), text("Action")), el("th", class("why"), text("Details")))
+		return el("section", id("ticks"), el("h2", text("Ticks that can be rerun")), el("table", class("runs"),
+			attr("aria-label", "Ticks that can be rerun"), el("thead", head), el("tbody", g.Map(ticks, row))))
 	})
 }
 
@@ -170,7 +180,7 @@ func (s *pageData) recentRun(r pawl.JobRun) g.Node {
 		took = runTime(&r)
 	}
 	return el("tr", flag(watch.IsFailure(&r), "class", "failing"),
-		el("td", class("tick"), attr("title", r.Tick.Local().Format(time.RFC1123)), bold(s.Clock(r.Tick.Local()))),
+		el("td", class("tick"), attr("title", r.Tick.Local().Format(time.RFC1123)), bold(s.tickTime(r.Tick))),
 		el("td", class("state"), text(r.Outcome)), el("td", class("attempt"), text(attempt)),
 		el("td", class("started"), text(started)), el("td", class("took"), text(took)),
 		el("td", class("node"), text(r.Node)),

@@ -2,10 +2,8 @@ package admin
 
 import (
 	"fmt"
-	"io"
 	"net/http"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -54,7 +52,7 @@ func (s *pageData) jobs() g.Node {
 	}
 	shown := found[:min(len(found), limit)]
 	head := nodes{}
-	for _, c := range [][2]string{{"job", "Job"}, {"state", "Status"}, {"why", "Details"},
+	for _, c := range [][2]string{{"job", "Job"}, {"state", "Status"}, {"outstanding", "Outstanding"}, {"why", "Details"},
 		{"success", "Last success"}, {"next", "Next tick"}, {"store", "Backend"}} {
 		head = append(head, el("th", class(c[0]), text(c[1])))
 	}
@@ -64,7 +62,7 @@ func (s *pageData) jobs() g.Node {
 		if limit == maxJobRows {
 			rest = text("Search for the others.")
 		}
-		more = el("p", text(fmt.Sprintf("%d of %d jobs. ", len(shown), len(found))), rest)
+		more = el("p", text(fmt.Sprintf("%d of %d jobs%s. ", len(shown), len(found), s.withOutstanding(found))), rest)
 	}
 	return el("div", id("jobs"), class("rows"),
 		el("table", class("jobs"), attr("aria-label", "Jobs"), el("thead", el("tr", head...)),
@@ -72,9 +70,23 @@ func (s *pageData) jobs() g.Node {
 		more, listing)
 }
 
+// withOutstanding counts the jobs that have outstanding ticks, to follow the count of all. It returns "" if none has.
+func (s *pageData) withOutstanding(jobs []watch.Job) string {
+	n := 0
+	for _, j := range jobs {
+		if j.Outstanding > 0 && !s.IsStale(&j) {
+			n++
+		}
+	}
+	if n == 0 {
+		return ""
+	}
+	return fmt.Sprint(", ", n, " with outstanding ticks")
+}
+
 // job returns the row of a job.
 func (s *pageData) job(j watch.Job) g.Node {
-	kind, state, details := j.State(), j.State(), s.jobDetails(&j)
+	kind, state, details := j.State(), j.State(), s.withRequests(&j, s.jobDetails(&j))
 	if j.Slow && !j.Troubled() {
 		kind += " slow"
 	}
@@ -85,35 +97,55 @@ func (s *pageData) job(j watch.Job) g.Node {
 	return el("tr", class(kind),
 		el("td", class("job"), anchor(jobLink("job", &j), code(watch.Abbreviate(j.Name)))),
 		el("td", class("state"), text(state)),
+		el("td", class("outstanding"), when(j.Outstanding > 0 && kind != "stale", func() g.Node { return text(fmt.Sprint(j.Outstanding)) })),
 		el("td", class("why"), details),
 		el("td", class("success"), s.lastSuccess(&j)),
 		el("td", class("next"), s.nextTick(&j)),
 		el("td", class("store"), text(j.Backend.Name)))
 }
 
-// jobDetails returns the most important fact beside a job's state.
+// withRequests puts the requests for reruns before the details of a job, which may be nil.
+func (s *pageData) withRequests(j *watch.Job, details g.Node) g.Node {
+	if len(j.Requested) == 0 {
+		return details
+	}
+	requests := "rerun requested "
+	if len(j.Requested) > 1 {
+		requests = fmt.Sprint(len(j.Requested), " reruns requested ")
+	}
+
+	out := nodes{text(requests), s.Ago(j.Requested[0].RequestedAt), text(" ago")}
+	if j.External {
+		out = append(out, text(", needs a call"))
+	}
+	if details != nil {
+		out = append(out, text("; "), details)
+	}
+	return out
+}
+
+// jobDetails returns the most important fact beside a job's state, or nil.
 func (s *pageData) jobDetails(j *watch.Job) g.Node {
+	started := func(r *pawl.JobRun) g.Node {
+		return nodes{text("started "), el("b", s.Ago(r.Started), text(" ago")), text(" on " + r.Node)}
+	}
 	switch {
 	case j.Pause != nil:
 		return s.pause(j.Pause)
+	case j.Running != nil && j.Running.RerunRequested && !j.Slow && j.Overdue == "":
+		return nodes{text("a rerun "), started(j.Running)}
 	case j.Explanation() != "":
 		return text(j.Explanation())
 	case j.Running != nil:
-		return nodes{text("started "), el("b", s.Ago(j.Running.Started), text(" ago")), text(" on " + j.Running.Node)}
-	case j.RerunRequested && j.External:
-		return text("a rerun is requested, and needs a call")
-	case j.RerunRequested:
-		return text("a rerun is requested")
+		return started(j.Running)
 	case j.Latest != nil && j.Latest.Error != "":
-		return nodes{attr("title", j.Latest.Error), bold(j.Latest.Outcome), text(": " + watch.Abbreviate(j.Latest.Error))}
+		return el("span", attr("title", j.Latest.Error), bold(j.Latest.Outcome), text(": "+watch.Abbreviate(j.Latest.Error)))
 	case j.Rerunnable != nil && j.Rerunnable.Skipped > 0:
 		return text("the latest tick was skipped")
-	case len(j.OutstandingTicks()) > 0:
-		return text(fmt.Sprint("ticks that can be rerun: ", len(j.OutstandingTicks())))
 	case j.LastFailure != nil:
 		return nodes{text("last failure "), s.Ago(j.LastFailure.Started.Add(j.LastFailure.Duration)), text(" ago")}
 	}
-	return none()
+	return nil
 }
 
 func (s *pageData) lastSuccess(j *watch.Job) g.Node {
@@ -134,9 +166,12 @@ func (s *pageData) nextTick(j *watch.Job) g.Node {
 	return nodes{text("due "), s.Ago(j.Next), text(" ago")}
 }
 
+// tickTime formats a tick in the server's time zone.
+func (s *pageData) tickTime(tick time.Time) string { return s.Clock(tick.Local()) }
+
 // runDetails returns what follows the outcome of a run: its duration, node, tick and attempt.
 func (s *pageData) runDetails(r *pawl.JobRun) string {
-	details := " on " + r.Node + ", tick " + s.Clock(r.Tick.Local())
+	details := " on " + r.Node + ", tick " + s.tickTime(r.Tick)
 	if r.Duration > 0 {
 		details = " after " + runTime(r) + details
 	}
@@ -190,65 +225,4 @@ func (p *Page) serveJobs(w http.ResponseWriter, r *http.Request) {
 		out.Jobs = append(out.Jobs, one)
 	}
 	writeJSON(w, out)
-}
-
-// lastSuccessMetric is the only gauge of a stale job. That success remains a fact, and the manual's rule for a missed job
-// would take its absence for a missing history.
-const lastSuccessMetric = "pawl_job_last_success_timestamp_seconds"
-
-// jobMetrics are the gauges of each job. A time or a duration is 0 if there is none.
-var jobMetrics = []struct {
-	name, help string
-	of         func(watch.Job) float64
-}{
-	{"pawl_job_failing", "Whether the latest tick has failed, or the runs keep being interrupted.",
-		func(j watch.Job) float64 { return oneIf(j.Failing) }},
-	{"pawl_job_overdue", "Whether the job is behind its plan.",
-		func(j watch.Job) float64 { return oneIf(j.Overdue != "") }},
-	{"pawl_job_paused", "Whether the job is paused. It is then neither failing nor overdue.",
-		func(j watch.Job) float64 { return oneIf(j.Pause != nil) }},
-	{"pawl_job_running", "Whether a run is in progress.",
-		func(j watch.Job) float64 { return oneIf(j.Running != nil) }},
-	{lastSuccessMetric, "When the last known successful run ended.", func(j watch.Job) float64 {
-		if j.LastSuccess == nil {
-			return 0
-		}
-		return unixSeconds(j.LastSuccess.Started.Add(j.LastSuccess.Duration))
-	}},
-	{"pawl_job_last_duration_seconds", "How long the last run took.", func(j watch.Job) float64 {
-		if j.Last == nil {
-			return 0
-		}
-		return j.Last.Duration.Seconds()
-	}},
-	{"pawl_job_next_tick_timestamp_seconds", "When the next tick is due.",
-		func(j watch.Job) float64 { return unixSeconds(j.Next) }},
-}
-
-// writeJobMetrics labels a job with "name", because Prometheus sets "job" itself.
-func writeJobMetrics(w io.Writer, v *watch.View) {
-	for _, m := range jobMetrics {
-		fmt.Fprintf(w, "# HELP %s %s\n# TYPE %s gauge\n", m.name, m.help, m.name)
-		for _, j := range v.Jobs {
-			if v.IsStale(&j) && m.name != lastSuccessMetric {
-				continue
-			}
-			fmt.Fprintf(w, "%s{store=\"%s\",name=\"%s\"} %s\n", m.name, labelEscaper.Replace(j.Backend.Name),
-				labelEscaper.Replace(watch.Plain(j.Name)), strconv.FormatFloat(m.of(j), 'f', -1, 64))
-		}
-	}
-}
-
-func oneIf(yes bool) float64 {
-	if yes {
-		return 1
-	}
-	return 0
-}
-
-func unixSeconds(t time.Time) float64 {
-	if t.IsZero() {
-		return 0
-	}
-	return float64(t.Unix())
 }

@@ -51,7 +51,7 @@ func TestShowsWhenAJobLastSucceeded(t *testing.T) {
 		s.wants(reportPage, "succeeded after 5 min on shop@web-1", "Schedule@every 1h")
 
 		time.Sleep(time.Hour)
-		s.wants("/", "1 job needs attention", "reportfailingfailed: no paper65 min ago")
+		s.wants("/", "1 job needs attention", "reportfailing1failed: no paper65 min ago")
 		s.wants(reportPage, "report is failing", "failed after 5 min")
 		s.wantsMetrics(`pawl_job_failing{store="main",name="report"} 1`, `pawl_job_overdue{store="main",name="report"} 0`,
 			`pawl_job_running{store="main",name="report"} 0`, `pawl_job_last_duration_seconds{store="main",name="report"} 300`,
@@ -113,7 +113,7 @@ func TestSelectsJobs(t *testing.T) {
 		}
 		defer s.hourly("zip", func(context.Context) error { return errors.New("no paper") })()
 		time.Sleep(3 * time.Second)
-		s.wants("/", "Backendzipfailing", "5 of 12 jobs. Show all")
+		s.wants("/", "Backendzipfailing", "5 of 12 jobs, 1 with outstanding ticks. Show all")
 		s.wants("/?jobs=all", "tenant:9")
 		if !strings.Contains(stream(s, "/live?jobs=all"), "tenant:9") {
 			t.Error("the stream lacks a job of its page")

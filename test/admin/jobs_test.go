@@ -71,7 +71,7 @@ func TestJobsInEveryState(t *testing.T) {
 	ctx := browser(t)
 	see(t, ctx, "jobs-all", url+"?jobs=all", "No lock is stuck", "cleanupok", "reportrunning", "vat:quarterlynew",
 		"launch-mailended", "reindexinterruptedinterrupted: context canceled", "invoicesfailing",
-		"thumbnailsfailingpanicked", "exportfailingdied",
+		"thumbnailsfailing1panicked", "exportfailingdied",
 		"syncoverdue", "no node has started the tick", "2 on standby")
 	see(t, ctx, "jobs", url, "5 of 10 jobs")
 	if y := eval[float64](t, ctx, `document.querySelector('td.lock').getBoundingClientRect().bottom`); y > 700 {

@@ -2,7 +2,6 @@ package watch
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -20,6 +19,9 @@ type Job struct {
 	Failing bool         // the tick of Latest has failed, or interruptions keep the job from succeeding
 	Overdue string       // why the job is behind its plan, or ""
 	Slow    bool         // the run in progress may hang, but it is too early for an alert
+
+	Outstanding int           // the number of OutstandingTicks
+	Requested   []pawl.JobRun // the ticks whose rerun waits for a node, the oldest first
 
 	whyFailing string // "" if the last run shows it
 	read       time.Time
@@ -53,7 +55,7 @@ const longRun = 6 * time.Hour
 
 // JudgeJob assesses a history that was read at the given time. A paused job is neither failing nor overdue.
 func JudgeJob(job pawl.Job, read time.Time) Job {
-	j := Job{Job: job, read: read}
+	j := Job{Job: job, Outstanding: len(job.OutstandingTicks()), Requested: requestedTicks(job), read: read}
 	runs := j.endedRuns()
 	if len(runs) > 0 {
 		j.Latest = &runs[0]
@@ -64,7 +66,7 @@ func JudgeJob(job pawl.Job, read time.Time) Job {
 	interrupted := j.Latest != nil && j.Latest.Outcome == pawl.OutcomeInterrupted
 	switch {
 	case j.Latest == nil:
-	case interrupted && j.Running == nil && j.Rerunnable != nil && j.hasFailed(j.Latest.Tick):
+	case interrupted && j.Running == nil && (j.Rerunnable != nil || j.Latest.Dismissed) && j.hasFailed(j.Latest.Tick):
 		j.Failing = true
 		j.whyFailing = "its run was interrupted, and no node takes it over"
 	case interrupted:
@@ -76,6 +78,9 @@ func JudgeJob(job pawl.Job, read time.Time) Job {
 		if !j.Last.Tick.Equal(j.Latest.Tick) {
 			j.whyFailing = "the latest tick has not succeeded, and the last run was for an older one"
 		}
+	}
+	if j.Failing && j.Latest.Dismissed && j.Running == nil { // A dismissal does not show that the job works again.
+		j.whyFailing = "its latest tick was dismissed, and no later one has succeeded yet"
 	}
 	if j.Failing && interrupted && !slices.ContainsFunc(runs, func(r pawl.JobRun) bool { return IsFailure(&r) }) {
 		j.LastFailure = j.Latest // A failing job must not show that it has none.
@@ -121,16 +126,6 @@ func (j *Job) continues(runs []pawl.JobRun) bool {
 func (j *Job) hasFailed(tick time.Time) bool {
 	run, ok := j.RerunnableTick(tick)
 	return ok && run.Outcome == pawl.OutcomeFailed
-}
-
-// RerunnableTick returns the entry of tick in RerunnableTicks.
-func (j *Job) RerunnableTick(tick time.Time) (_ pawl.JobRun, ok bool) {
-	for _, r := range j.RerunnableTicks() {
-		if r.Tick.Equal(tick) {
-			return r, true
-		}
-	}
-	return pawl.JobRun{}, false
 }
 
 // endedRuns returns the recent runs, the latest tick first, and within a tick the last run first. It leaves out a tick
@@ -198,9 +193,7 @@ func IsFailure(r *pawl.JobRun) bool {
 func (j *Job) Troubled() bool { return j.Failing || j.Overdue != "" }
 
 // NeedsAttention reports whether the job is Troubled or paused, or has an outstanding tick.
-func (j *Job) NeedsAttention() bool {
-	return j.Troubled() || j.Pause != nil || len(j.OutstandingTicks()) > 0
-}
+func (j *Job) NeedsAttention() bool { return j.Troubled() || j.Pause != nil || j.Outstanding > 0 }
 
 // State sums the job up in one word. A job that is both overdue and failing is overdue, since its next tick will not
 // fix that.
@@ -235,71 +228,8 @@ func (j *Job) Explanation() string {
 	return why
 }
 
-// RerunStatus says that a rerun of the latest tick is possible or requested, or returns "".
-func (j *Job) RerunStatus() string {
-	switch {
-	case j.RerunRequested && j.Rerunnable == nil:
-		return "requested: it waits for the end of the pause"
-	case j.Rerunnable == nil:
-		return ""
-	case j.RerunRequested:
-		return "requested: " + j.RerunTiming(*j.Rerunnable)
-	case j.External:
-		return "possible: " + j.RerunTiming(*j.Rerunnable)
-	}
-	return "possible"
-}
-
-// RerunTiming says when a requested rerun of a rerunnable tick starts.
-func (j *Job) RerunTiming(run pawl.JobRun) string {
-	switch {
-	case j.External:
-		return "no process waits for this job, so a rerun needs another call of its command between two ticks"
-	case j.Next.IsZero():
-		return "its plan has ended, so a rerun needs the start of a node"
-	case run.Abandoned: // A node that hangs starts nothing.
-		return "it needs another node, or a restart of the one that hangs"
-	}
-	return "a node starts it within seconds, if no tick is due or running"
-}
-
-// RerunWarning says why the rerun of a rerunnable tick may overlap an earlier run, or returns "".
-func (j *Job) RerunWarning(run pawl.JobRun) string {
-	for _, r := range append(j.Recent(), run) {
-		// A later attempt may have failed beside the hung one, or the tick was skipped because of it.
-		isRelated := r.Tick.Equal(run.Tick) || j.Last != nil && r.Tick.Equal(j.Last.Tick)
-		if isRelated && (r.Abandoned || r.Outcome == pawl.OutcomeDied) {
-			return "the earlier run may still execute, and would overlap the rerun. Make sure that " +
-				cmp.Or(r.Node, "its node") + " has stopped"
-		}
-	}
-	return ""
-}
-
-// RunDetails returns the error of a recent run, or how many ticks were skipped and why.
-func RunDetails(r *pawl.JobRun) string {
-	if r.Skipped > 1 {
-		return fmt.Sprintf("%d ticks up to this one: %s", r.Skipped, r.Error)
-	}
-	return r.Error
-}
-
-// TickDetails says what follows a rerunnable tick, or why it can be rerun.
-func TickDetails(r *pawl.JobRun) string {
-	switch {
-	case r.RerunRequested:
-		return "a rerun is requested"
-	case r.Outcome == pawl.OutcomeSucceeded:
-		return "its record was deleted"
-	case r.NextAttempt.IsZero():
-		return r.Error
-	case r.Outcome == pawl.OutcomeFailed:
-		return "it waits for a retry: " + r.Error
-	}
-	return "it waits for a takeover"
-}
-
-// sortJobs puts the troubled jobs first and the slow or paused ones next, and sorts each part by name.
+// sortJobs puts the troubled jobs first, then the slow or paused ones, and then those with an outstanding tick or a request.
+// It sorts each part by name.
 func sortJobs(jobs []Job) {
 	rank := func(j Job) int {
 		switch {
@@ -307,8 +237,10 @@ func sortJobs(jobs []Job) {
 			return 0
 		case j.Slow || j.Pause != nil:
 			return 1
+		case j.Outstanding > 0 || len(j.Requested) > 0:
+			return 2
 		}
-		return 2
+		return 3
 	}
 	slices.SortFunc(jobs, func(a, b Job) int {
 		return cmp.Or(cmp.Compare(rank(a), rank(b)), strings.Compare(a.Name, b.Name),

@@ -18,14 +18,15 @@ type JobJSON struct {
 	LastSuccess *runJSON   `json:"last_success"`
 	Next        *time.Time `json:"next"`
 
-	LastFailure    *runJSON   `json:"last_failure"`
-	Recent         []*runJSON `json:"recent"`
-	Pause          *pauseJSON `json:"pause"`
-	Rerunnable     *runJSON   `json:"rerunnable"`
-	RerunRequested bool       `json:"rerun_requested"`
-	Expression     string     `json:"expression,omitempty"`
-	Zone           string     `json:"zone,omitempty"`
-	External       bool       `json:"external"`
+	LastFailure      *runJSON   `json:"last_failure"`
+	Recent           []*runJSON `json:"recent"`
+	Pause            *pauseJSON `json:"pause"`
+	OutstandingTicks []*runJSON `json:"outstanding_ticks"`
+	Rerunnable       *runJSON   `json:"rerunnable"`
+	RerunRequested   bool       `json:"rerun_requested"` // only of the latest tick
+	Expression       string     `json:"expression,omitempty"`
+	Zone             string     `json:"zone,omitempty"`
+	External         bool       `json:"external"`
 
 	RerunnableTicks []*runJSON `json:"rerunnable_ticks"`
 }
@@ -47,23 +48,21 @@ type runJSON struct {
 	Skipped   int       `json:"skipped,omitempty"`
 	Abandoned bool      `json:"abandoned,omitempty"`
 
-	NextAttempt    time.Time `json:"next_attempt,omitzero"`
-	RerunRequested bool      `json:"rerun_requested,omitempty"`
+	SkipReason     pawl.SkipReason `json:"skip_reason,omitempty"`
+	NextAttempt    time.Time       `json:"next_attempt,omitzero"`
+	RerunRequested bool            `json:"rerun_requested,omitempty"`
+	RequestedAt    time.Time       `json:"requested_at,omitzero"`
+	Outstanding    bool            `json:"outstanding,omitempty"`
+	Dismissed      bool            `json:"dismissed,omitempty"`
 }
 
 // JSON returns the job in the form that is encoded.
 func (j *Job) JSON() JobJSON {
 	out := JobJSON{Name: j.Name, State: j.State(), Failing: j.Failing, Overdue: j.Overdue != "",
 		Running: runJSONOf(j.Running), Last: runJSONOf(j.Last), LastSuccess: runJSONOf(j.LastSuccess),
-		LastFailure: runJSONOf(j.LastFailure), Recent: []*runJSON{}, Rerunnable: runJSONOf(j.Rerunnable),
+		LastFailure: runJSONOf(j.LastFailure), Recent: runsJSONOf(j.Recent()), Rerunnable: runJSONOf(j.Rerunnable),
+		OutstandingTicks: runsJSONOf(j.OutstandingTicks()), RerunnableTicks: runsJSONOf(j.RerunnableTicks()),
 		RerunRequested: j.RerunRequested, External: j.External, Expression: j.Expression, Zone: j.Zone}
-	for _, r := range j.Recent() {
-		out.Recent = append(out.Recent, runJSONOf(&r))
-	}
-	out.RerunnableTicks = []*runJSON{}
-	for _, r := range j.RerunnableTicks() {
-		out.RerunnableTicks = append(out.RerunnableTicks, runJSONOf(&r))
-	}
 	if p := j.Pause; p != nil {
 		out.Pause = &pauseJSON{By: p.By, Reason: p.Reason, Since: p.Since}
 	}
@@ -76,11 +75,21 @@ func (j *Job) JSON() JobJSON {
 	return out
 }
 
+// runsJSONOf never returns nil, so that an empty list is not null.
+func runsJSONOf(runs []pawl.JobRun) []*runJSON {
+	out := []*runJSON{}
+	for _, r := range runs {
+		out = append(out, runJSONOf(&r))
+	}
+	return out
+}
+
 func runJSONOf(r *pawl.JobRun) *runJSON {
 	if r == nil {
 		return nil
 	}
 	return &runJSON{Tick: r.Tick, Started: r.Started, Duration: r.Duration.Seconds(), Node: r.Node, Attempt: r.Attempt,
-		Outcome: r.Outcome, Error: r.Error, Skipped: r.Skipped, Abandoned: r.Abandoned, NextAttempt: r.NextAttempt,
-		RerunRequested: r.RerunRequested}
+		Outcome: r.Outcome, Error: r.Error, Skipped: r.Skipped, Abandoned: r.Abandoned, SkipReason: r.SkipReason,
+		NextAttempt: r.NextAttempt, RerunRequested: r.RerunRequested, RequestedAt: r.RequestedAt,
+		Outstanding: r.Outstanding, Dismissed: r.Dismissed}
 }

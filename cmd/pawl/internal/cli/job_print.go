@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"strings"
@@ -23,7 +24,11 @@ func printJob(w io.Writer, j watch.Job, where string) error {
 			line(title, "none")
 			return
 		}
-		line(title, "tick "+localTick(r.Tick)+fmt.Sprint(", attempt ", r.Attempt))
+		which := "tick " + localTick(r.Tick) + fmt.Sprint(", attempt ", r.Attempt)
+		if r == j.Running && r.RerunRequested {
+			which += ", a requested rerun"
+		}
+		line(title, which)
 		if r != j.Running {
 			line("  outcome", r.Outcome)
 		}
@@ -54,8 +59,13 @@ func printJob(w io.Writer, j watch.Job, where string) error {
 		line("  since", when(p.Since))
 		line("  reason", p.Reason)
 	}
-	if status := j.RerunStatus(); status != "" {
-		line("rerun", status)
+	if j.Outstanding > 0 {
+		line("outstanding", j.DescribeOutstanding(localTick))
+	}
+	if len(j.Requested) > 0 {
+		first := j.Requested[0]
+		line("rerun", fmt.Sprintf("requested %s for %s: %s", relativeTime(first.RequestedAt), j.DescribeRequested(localTick),
+			j.RerunTiming(first)))
 	}
 	run("running", j.Running)
 	run("last run", j.Last)
@@ -85,9 +95,13 @@ func printJob(w io.Writer, j watch.Job, where string) error {
 }
 
 func rerunnableRows(ticks []pawl.JobRun) [][]string {
-	rows := [][]string{{"TICK", "OUTCOME", "ATTEMPT", "DETAILS"}}
+	rows := [][]string{{"TICK", "OUTCOME", "ATTEMPT", "STATUS", "DETAILS"}}
 	for _, r := range ticks {
-		rows = append(rows, []string{localTick(r.Tick), field(r.Outcome), fmt.Sprint(r.Attempt),
+		status := cmp.Or(watch.TickStatus(&r), "-")
+		if r.RerunRequested {
+			status += " " + relativeTime(r.RequestedAt)
+		}
+		rows = append(rows, []string{localTick(r.Tick), field(r.Outcome), fmt.Sprint(r.Attempt), status,
 			console.Escape(watch.TickDetails(&r))})
 	}
 	return rows

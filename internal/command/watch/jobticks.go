@@ -1,0 +1,128 @@
+package watch
+
+// This file describes the single ticks of a job and their reruns, for the command line and the web UI.
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/pawl-lock/pawl"
+)
+
+// An idle node finds a request within 10 s. A rerun is late if none has started it in three times as long.
+const lateRerun = 30 * time.Second
+
+// RerunnableTick returns the entry of tick in RerunnableTicks.
+func (j *Job) RerunnableTick(tick time.Time) (_ pawl.JobRun, ok bool) {
+	for _, r := range j.RerunnableTicks() {
+		if r.Tick.Equal(tick) {
+			return r, true
+		}
+	}
+	return pawl.JobRun{}, false
+}
+
+func requestedTicks(job pawl.Job) (requested []pawl.JobRun) {
+	for _, r := range slices.Backward(job.RerunnableTicks()) {
+		if r.RerunRequested {
+			requested = append(requested, r)
+		}
+	}
+	return requested
+}
+
+// DescribeOutstanding counts the outstanding ticks of a job that has some, and names the oldest with format.
+func (j *Job) DescribeOutstanding(format func(time.Time) string) string {
+	ticks := j.OutstandingTicks()
+	oldest := format(ticks[len(ticks)-1].Tick)
+	if len(ticks) == 1 {
+		return "1 tick, " + oldest
+	}
+	return fmt.Sprint(len(ticks), " ticks, the oldest ", oldest)
+}
+
+// DescribeRequested names the first of the Requested ticks with format, and counts the others. The job must have one.
+func (j *Job) DescribeRequested(format func(time.Time) string) string {
+	first := "the tick " + format(j.Requested[0].Tick)
+	if len(j.Requested) == 1 {
+		return first
+	}
+	return fmt.Sprint(first, " and ", len(j.Requested)-1, " more")
+}
+
+// RerunTiming says when the rerun of a rerunnable tick starts, or what it waits for. It need not be requested yet.
+func (j *Job) RerunTiming(run pawl.JobRun) string {
+	switch {
+	case j.Pause != nil:
+		return "it waits for the end of the pause"
+	case j.External:
+		return "another scheduler starts this job, so a rerun needs another call of its command between two ticks"
+	case j.Next.IsZero():
+		return "its plan has ended, so a rerun needs the start of a node"
+	case run.Abandoned: // A node that hangs starts nothing.
+		return "it needs another node, or a restart of the one that hangs"
+	case j.Running != nil:
+		return "a node starts it after the run in progress"
+	case j.isLate(run):
+		return "no node has started it. Check that one is up, and that the job's lock is free"
+	}
+	return "a node starts it within seconds, if no tick is due or running"
+}
+
+// isLate reports whether the request for run has waited for longer than lateRerun, while the job had no run.
+func (j *Job) isLate(run pawl.JobRun) bool {
+	isIdle := j.Last == nil || j.read.Sub(endOf(j.Last)) > lateRerun
+	return isIdle && !run.RequestedAt.IsZero() && j.read.Sub(run.RequestedAt) > lateRerun
+}
+
+// RerunWarning says why the rerun of a rerunnable tick may overlap an earlier run, or returns "".
+func (j *Job) RerunWarning(run pawl.JobRun) string {
+	for _, r := range append(j.Recent(), run) {
+		// A later attempt may have failed beside the hung one, or the tick was skipped because of it.
+		isRelated := r.Tick.Equal(run.Tick) || j.Last != nil && r.Tick.Equal(j.Last.Tick)
+		if isRelated && (r.Abandoned || r.Outcome == pawl.OutcomeDied) {
+			return "the earlier run may still execute, and would overlap the rerun. Make sure that " +
+				cmp.Or(r.Node, "its node") + " has stopped"
+		}
+	}
+	return ""
+}
+
+// RunDetails returns the error of a recent run, or how many ticks were skipped and why.
+func RunDetails(r *pawl.JobRun) string {
+	if r.Skipped > 1 {
+		return fmt.Sprintf("%d ticks up to this one: %s", r.Skipped, r.Error)
+	}
+	return r.Error
+}
+
+// TickStatus says whether a rerunnable tick is outstanding, dismissed or requested, or returns "". If r.RerunRequested is
+// set, the text ends with "requested", so that the age of the request can follow.
+func TickStatus(r *pawl.JobRun) string {
+	switch {
+	case r.RerunRequested && r.Outstanding:
+		return "outstanding, rerun requested"
+	case r.RerunRequested && r.Outcome == pawl.OutcomeSucceeded:
+		return "repeat requested"
+	case r.RerunRequested:
+		return "rerun requested"
+	case r.Outstanding:
+		return "outstanding"
+	case r.Dismissed:
+		return "dismissed"
+	}
+	return ""
+}
+
+// TickDetails says why a rerunnable tick has not succeeded, and whether a node continues it without a request.
+func TickDetails(r *pawl.JobRun) string {
+	switch {
+	case r.NextAttempt.IsZero(), r.RerunRequested:
+		return r.Error
+	case r.Outcome == pawl.OutcomeFailed:
+		return "it waits for a retry: " + r.Error
+	}
+	return "it waits for a takeover"
+}
