@@ -106,11 +106,14 @@ func TestDashboardSelectsAnEnvironmentInEveryQuery(t *testing.T) {
 	}
 }
 
-// The sample rules of docs/operations.md fire if production lacks a series that other environments have.
-func TestAlertSamplesOfTheManual(t *testing.T) {
+// rulesOfTheManual returns the name of a file with the sample rules of docs/operations.md that have a text.
+func rulesOfTheManual(t *testing.T, with string) string {
 	rules := "groups:\n- name: samples\n  rules:\n"
 	page := readFile(t, "../../../docs/operations.md")
 	for _, m := range regexp.MustCompile("(?s)```yaml\n(.*?)```").FindAllStringSubmatch(page, -1) {
+		if !strings.Contains(m[1], with) {
+			continue
+		}
 		for line := range strings.Lines(m[1]) {
 			rules += "  " + line
 		}
@@ -119,6 +122,12 @@ func TestAlertSamplesOfTheManual(t *testing.T) {
 	if err := os.WriteFile(file, []byte(rules), 0o600); err != nil {
 		t.Fatal(err)
 	}
+	return file
+}
+
+// The sample rules of docs/operations.md fire if production lacks a series that other environments have.
+func TestAlertSamplesOfTheManual(t *testing.T) {
+	file := rulesOfTheManual(t, "")
 	for _, c := range []struct {
 		healthy []environment
 		fires   []firing
