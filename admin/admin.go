@@ -1,6 +1,7 @@
 // Package admin is a web UI for the locks of one or more backends: what is stuck, who holds it and since when, who is
-// waiting, and whether to force-release it. It also shows the runs of scheduled jobs, lets operators rerun and pause
-// them, and exports metrics. [Page] is the http.Handler. Mount it under a path that ends with "/":
+// waiting, and whether to force-release it. It also shows the runs of scheduled jobs and their outstanding ticks, lets
+// operators rerun or dismiss a tick and pause a job, and exports metrics. [Page] is the http.Handler. Mount it under a path
+// that ends with "/":
 //
 //	page := admin.New(nil, admin.Store{Name: "redis-main", Client: locks})
 //	defer page.Close()
@@ -34,9 +35,9 @@ type Store struct {
 
 // Options configure a Page. The zero value and nil are the defaults.
 type Options struct {
-	// Breaker returns the name of the user who sent a request if that user may force-release locks and rerun, pause and
-	// resume jobs, and "" otherwise. The name is logged, and stored with a pause. nil makes the page read-only. It is
-	// called for every page request, possibly concurrently.
+	// Breaker returns the name of the user who sent a request if that user may force-release locks, rerun and dismiss
+	// ticks, and pause and resume jobs, and "" otherwise. The name is logged, and stored with a pause. nil makes the page
+	// read-only. It is called for every page request, possibly concurrently.
 	Breaker func(*http.Request) string
 
 	// Hosts are the host names under which the page is served, besides localhost and IP addresses. Others are refused,
@@ -102,7 +103,7 @@ func (p *Page) route(w http.ResponseWriter, r *http.Request) {
 		p.page(w, r, oneLock)
 	case "job":
 		p.page(w, r, oneJob)
-	case actionRerun, actionPause, actionResume:
+	case actionRerun, actionDismiss, actionPause, actionResume:
 		p.serveJobAction(w, r, last)
 	case "break":
 		p.serveForceRelease(w, r)

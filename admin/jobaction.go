@@ -9,62 +9,83 @@ import (
 	"strings"
 	"time"
 
-	g "maragu.dev/gomponents"
-
 	"github.com/pawl-lock/pawl"
-	"github.com/pawl-lock/pawl/internal/client/history"
 	"github.com/pawl-lock/pawl/internal/client/plan"
 	"github.com/pawl-lock/pawl/internal/command/watch"
 )
 
 // The actions on a job. Each is a route, and a flag of pawl job.
 const (
-	actionRerun  = "rerun"
-	actionPause  = "pause"
-	actionResume = "resume"
+	actionRerun   = "rerun"
+	actionDismiss = "dismiss"
+	actionPause   = "pause"
+	actionResume  = "resume"
 )
 
-var actionLabels = map[string]string{actionRerun: "Rerun", actionPause: "Pause", actionResume: "Resume"}
+var actionLabels = map[string]string{actionRerun: "Rerun", actionDismiss: "Dismiss", actionPause: "Pause", actionResume: "Resume"}
 
-// actionsFor returns the actions that j allows now.
+func isOnTick(action string) bool { return action == actionRerun || action == actionDismiss }
+
+// actionsFor returns the actions that j allows now without naming a tick. Those on a tick apply to the latest one, unless
+// a pause has skipped that: somebody has chosen not to run it.
 func actionsFor(j *watch.Job) []string {
 	switch {
 	case j.Pause != nil:
 		return []string{actionResume}
-	case j.Rerunnable != nil && !j.RerunRequested:
-		return []string{actionRerun, actionPause}
+	case j.Rerunnable == nil, j.Rerunnable.SkipReason == pawl.SkippedPaused:
+		return []string{actionPause}
 	}
-	return []string{actionPause}
+	return append(actionsForTick(j, *j.Rerunnable), actionPause)
+}
+
+// actionsForTick returns the actions that j allows now on one of its rerunnable ticks.
+func actionsForTick(j *watch.Job, r pawl.JobRun) (actions []string) {
+	if j.Pause == nil && !r.RerunRequested {
+		actions = append(actions, actionRerun)
+	}
+	if r.Outstanding || r.RerunRequested {
+		actions = append(actions, actionDismiss)
+	}
+	return actions
 }
 
 // subjectOf identifies the attempt or the pause that an action applies to, so that an old form affects no later one.
 func subjectOf(action string, j *watch.Job) string {
 	switch {
-	case action == actionRerun && j.Rerunnable != nil:
-		return subjectOfRerun(*j.Rerunnable)
+	case isOnTick(action) && j.Rerunnable != nil:
+		return subjectOfTick(*j.Rerunnable)
 	case action == actionResume && j.Pause != nil:
 		return j.Pause.Since.UTC().Format(time.RFC3339Nano)
 	}
 	return ""
 }
 
-func subjectOfRerun(r pawl.JobRun) string { return fmt.Sprint(plan.Format(r.Tick), "/", r.Attempt) }
+func subjectOfTick(r pawl.JobRun) string { return fmt.Sprint(plan.Format(r.Tick), "/", r.Attempt) }
 
-// mayRerun reports whether j allows a request for one of its rerunnable ticks now.
-func mayRerun(j *watch.Job, r pawl.JobRun) bool { return j.Pause == nil && !r.RerunRequested }
+// tickOfSubject returns the time in a result of subjectOfTick.
+func tickOfSubject(subject string) (_ time.Time, ok bool) {
+	formatted, _, _ := strings.Cut(subject, "/")
+	tick, err := time.Parse(time.RFC3339Nano, formatted)
+	return tick, err == nil
+}
 
-// findSubject reports whether the job still allows the action on s.Subject. For a rerun, it sets s.Rerun.
-func (s *pageData) findSubject() bool {
-	if s.Action != actionRerun {
-		return slices.Contains(actionsFor(s.Job), s.Action) && subjectOf(s.Action, s.Job) == s.Subject
-	}
-	for _, r := range s.Job.RerunnableTicks() {
-		if subjectOfRerun(r) == s.Subject {
-			s.Rerun = r
-			return mayRerun(s.Job, r)
+// findTick returns the rerunnable tick of j whose last attempt is the subject.
+func findTick(j *watch.Job, subject string) (_ pawl.JobRun, ok bool) {
+	for _, r := range j.RerunnableTicks() {
+		if subjectOfTick(r) == subject {
+			return r, true
 		}
 	}
-	return false
+	return pawl.JobRun{}, false
+}
+
+// findSubject reports whether the job still allows the action on s.Subject. For an action on a tick, it sets s.Tick.
+func (s *pageData) findSubject() (ok bool) {
+	if !isOnTick(s.Action) {
+		return slices.Contains(actionsFor(s.Job), s.Action) && subjectOf(s.Action, s.Job) == s.Subject
+	}
+	s.Tick, ok = findTick(s.Job, s.Subject)
+	return ok && slices.Contains(actionsForTick(s.Job, s.Tick), s.Action)
 }
 
 // serveJobAction shows the confirmation of an action (GET), or performs it (POST).
@@ -107,7 +128,7 @@ func (p *Page) serveJobAction(w http.ResponseWriter, r *http.Request, action str
 			refuse(http.StatusBadGateway, "The backend has not confirmed the change: "+err.Error())
 		default:
 			s.Backend.ReadJob(ctx, s.Name) // If this fails, a later poll shows the change.
-			showOutcome(w, jobLink("job", s.Job), action)
+			showOutcome(w, s.jobPage(), s.outcomeOfAction())
 		}
 	}
 }
@@ -116,64 +137,27 @@ func (p *Page) serveJobAction(w http.ResponseWriter, r *http.Request, action str
 func (p *Page) act(ctx context.Context, s *pageData) (err error) {
 	locks := s.Backend.Client
 	log := p.opts.Logger.With("store", s.Backend.Name, "name", s.Name, "by", s.Breaker, "reason", s.Reason)
+	object, tick := "a job", pawl.TickSelection{Tick: s.Tick.Tick, Attempt: &s.Tick.Attempt}
+	if isOnTick(s.Action) {
+		log = log.With("tick", s.Tick.Tick, "attempt", s.Tick.Attempt)
+	}
+
 	switch s.Action {
 	case actionRerun:
-		run := s.Rerun
-		err = locks.RerunJob(ctx, s.Name, run.Tick, run.Attempt)
-		log = log.With("tick", run.Tick, "attempt", run.Attempt)
+		_, err = locks.RerunTicks(ctx, s.Name, tick)
+	case actionDismiss:
+		_, err = locks.DismissTicks(ctx, s.Name, tick)
+		object = "a tick of a job"
 	case actionPause:
 		err = locks.PauseJob(ctx, s.Name, s.Breaker, s.Reason)
 	case actionResume:
 		err = locks.ResumeJob(ctx, s.Name)
 	}
-	log.Warn("pawl: request to "+s.Action+" a job", "err", err)
+	log.Warn("pawl: request to "+s.Action+" "+object, "err", err)
 	return err
 }
 
 // jobPage returns the URL of the page's job, which need not have a history.
 func (s *pageData) jobPage() string {
 	return s.To("job", &watch.Lock{Backend: s.Backend, Name: s.Name}, "")
-}
-
-// jobDialog asks for the confirmation of an action, or says why it is not possible.
-func (s *pageData) jobDialog() g.Node {
-	label := actionLabels[s.Action]
-	back := s.jobPage()
-	head := nodes{el("h1", id("question"), s.question(label)), s.formError()}
-	dialog := nodes{attr("open"), attr("aria-labelledby", "question")}
-	if s.Impossible {
-		return el("dialog", dialog, head, el("p", class("actions"), button(back, "Show the job")))
-	}
-	return el("dialog", dialog, el("form", attr("method", "post"), attr("action", actionLink(s.Action, s.Job, s.Subject)),
-		head, s.consequences(),
-		el("label", text("Reason, logged with your user name "), code(s.Breaker), text(" "),
-			el("input", attr("name", "reason"), attr("value", s.Reason), flag(s.Action == actionPause, "required"),
-				flag(s.Action == actionPause, "data-max-bytes", fmt.Sprint(history.MaxText)),
-				attr("autocomplete", "off"), attr("maxlength", "500"), attr("autofocus"))),
-		el("label", text("Type "), el("mark", text(s.Action)), text(" to confirm "),
-			el("input", attr("name", "confirm"), attr("required"), attr("autocomplete", "off"))),
-		confirmButtons(back, label)))
-}
-
-// consequences says what an action does.
-func (s *pageData) consequences() g.Node {
-	j := s.Job
-	switch s.Action {
-	case actionPause:
-		running := "A run in progress continues."
-		if j.Running != nil {
-			running = "The run on " + j.Running.Node + " continues."
-		}
-		return el("p", text("Every tick is skipped until the job is resumed, also after a deployment. "+running))
-	case actionResume:
-		return el("dl", fact("Paused", s.pause(j.Pause)),
-			fact("Effect", text("A run that has stopped is taken over. The ticks of the pause stay skipped, and can be rerun")))
-	}
-	r := &s.Rerun
-	warning := j.RerunWarning(*r)
-	return nodes{
-		el("dl", fact("Tick", bold(s.ZonedClock(r.Tick))),
-			fact("Outcome", text(r.Outcome), when(r.Node != "", func() g.Node { return text(" on " + r.Node) }), runError(r)),
-			fact("When", text(j.RerunTiming(*r)))),
-		when(warning != "", func() g.Node { return el("p", class("danger"), bold("Warning: "), text(warning+".")) })}
 }

@@ -149,7 +149,7 @@ func TestJobActionsAreProtected(t *testing.T) {
 		if page := words(s.get(reportPage)); strings.Contains(page, "…") {
 			t.Errorf("a reader is offered an action: %s", page)
 		}
-		for _, action := range []string{"rerun", "pause", "resume"} {
+		for _, action := range []string{"rerun", "dismiss", "pause", "resume"} {
 			form := s.press(action)
 			before := s.log.Len()
 			s.submit(form, action, "why", func(*http.Request) {}, http.StatusForbidden)

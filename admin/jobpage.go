@@ -8,7 +8,6 @@ import (
 	g "maragu.dev/gomponents"
 
 	"github.com/pawl-lock/pawl"
-	"github.com/pawl-lock/pawl/internal/client/plan"
 	"github.com/pawl-lock/pawl/internal/command/watch"
 )
 
@@ -115,7 +114,11 @@ func (s *pageData) pause(p *pawl.JobPause) g.Node {
 func (s *pageData) jobButtons(j *watch.Job) g.Node {
 	return when(s.Breaker != "", func() g.Node {
 		return el("p", class("actions"), g.Map(actionsFor(j), func(action string) g.Node {
-			return nodes{button(jobLink(action, j), actionLabels[action]+"…"), text(" ")}
+			label := actionLabels[action]
+			if isOnTick(action) {
+				label += " latest tick"
+			}
+			return nodes{button(jobLink(action, j), label+"…"), text(" ")}
 		}))
 	})
 }
@@ -141,36 +144,6 @@ func (s *pageData) recentRuns() g.Node {
 		when(s.Current, func() g.Node { return nodes{s.rerunnableTicks(j), jobCommands(j)} }))
 }
 
-// rerunnableTicks lists the ticks that can be rerun, each with its button.
-func (s *pageData) rerunnableTicks(j *watch.Job) g.Node {
-	row := func(r pawl.JobRun) g.Node {
-		details := watch.TickDetails(&r)
-		status := nodes{text(watch.TickStatus(&r))}
-		if r.RerunRequested {
-			status = append(status, text(" "), s.Ago(r.RequestedAt), text(" ago"))
-		}
-		action := when(s.Breaker != "" && mayRerun(j, r), func() g.Node {
-			return anchor(actionLink(actionRerun, j, subjectOfRerun(r)), text("Rerun…"))
-		})
-		return el("tr", el("td", class("tick"), attr("title", plan.Format(r.Tick)), bold(s.tickTime(r.Tick))),
-			el("td", class("state"), text(r.Outcome)), el("td", class("status"), status), el("td", class("rerun"), action),
-			el("td", class("why"), attr("title", details), text(watch.Abbreviate(details))))
-	}
-	ticks := j.RerunnableTicks()
-	return when(len(ticks) > 0, func() g.Node {
-		head := el("tr", el("th", class("tick"), text("Tick")), el("th", class("state"), text("Outcome")),
-			el("th", class("status"), text("Status")), el("th", class("rerun"), text("Action")), el("th", class("why"), text("Details")))
-		return el("section", id("ticks"), el("h2", text("Ticks that can be rerun")), el("table", class("runs"),
-			attr("aria-label", "Ticks that can be rerun"), el("thead", head), el("tbody", g.Map(ticks, row))))
-	})
-}
-
-func jobCommands(j *watch.Job) g.Node {
-	return el("section", class("command"), el("h2", text("From a terminal")),
-		g.Map(actionsFor(j), func(action string) g.Node { return el("pre", text(jobCommand(action, j))) }),
-		when(j.Backend.URL == "", func() g.Node { return el("p", text("Add --backend with the URL of "+j.Backend.Name)) }))
-}
-
 func (s *pageData) recentRun(r pawl.JobRun) g.Node {
 	var attempt, started, took string
 	if !r.Started.IsZero() {
@@ -185,13 +158,4 @@ func (s *pageData) recentRun(r pawl.JobRun) g.Node {
 		el("td", class("started"), text(started)), el("td", class("took"), text(took)),
 		el("td", class("node"), text(r.Node)),
 		el("td", class("why"), flag(r.Error != "", "title", r.Error), text(watch.Abbreviate(watch.RunDetails(&r)))))
-}
-
-// jobCommand returns an action as a command.
-func jobCommand(action string, j *watch.Job) string {
-	flags := backendFlags(j.Backend) + " --" + action
-	if action == actionPause {
-		flags += " --reason TEXT"
-	}
-	return "pawl job" + flags + " " + nameOperand(j.Name)
 }

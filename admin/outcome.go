@@ -2,6 +2,7 @@ package admin
 
 import (
 	"net/http"
+	"net/url"
 
 	g "maragu.dev/gomponents"
 
@@ -18,6 +19,9 @@ const (
 	outcomeGone     = "gone" // no action: the dialog was requested for a hold that has ended
 )
 
+// outcomeWithdrawn is the outcome of dismissing a tick that had a request, but was not outstanding.
+const outcomeWithdrawn = "withdrawn"
+
 var outcomeTexts = map[pageKind]map[string]struct{ headline, detail string }{
 	oneLock: {
 		outcomeReleased: {"You force-released the hold.", "Its holder was not stopped."},
@@ -27,9 +31,11 @@ var outcomeTexts = map[pageKind]map[string]struct{ headline, detail string }{
 		outcomeGone:     {headline: "That hold has ended."},
 	},
 	oneJob: {
-		actionRerun:  {headline: "You requested a rerun."},
-		actionPause:  {headline: "You paused the job."},
-		actionResume: {headline: "You resumed the job."},
+		actionRerun:      {headline: "You requested a rerun."},
+		actionDismiss:    {headline: "You dismissed the tick."},
+		outcomeWithdrawn: {headline: "You withdrew the request."},
+		actionPause:      {headline: "You paused the job."},
+		actionResume:     {headline: "You resumed the job."},
 	},
 }
 
@@ -43,15 +49,53 @@ func redirect(w http.ResponseWriter, page string) {
 // showOutcome is redirect with an outcome. The script removes that from the address, with all that follows it.
 func showOutcome(w http.ResponseWriter, page, outcome string) { redirect(w, page+"&outcome="+outcome) }
 
+// outcomeOfAction returns the outcome of the job's action, with its subject if that is a tick.
+func (s *pageData) outcomeOfAction() string {
+	switch {
+	case !isOnTick(s.Action):
+		return s.Action
+	case s.Action == actionDismiss && !s.Tick.Outstanding:
+		return outcomeWithdrawn + "&of=" + url.QueryEscape(s.Subject)
+	}
+	return s.Action + "&of=" + url.QueryEscape(s.Subject)
+}
+
+// isUndone reports whether the state of j contradicts the outcome of an action. A rerun that has started does not.
+func isUndone(j *watch.Job, outcome, subject string) bool {
+	switch outcome {
+	case actionPause:
+		return j.Pause == nil
+	case actionResume:
+		return j.Pause != nil
+	}
+
+	tick, isUnchanged := findTick(j, subject)
+	switch outcome {
+	case actionRerun:
+		return isUnchanged && !tick.RerunRequested
+	case actionDismiss:
+		return !tick.Dismissed
+	}
+	return tick.RerunRequested
+}
+
 // outcome says what the action did that has led to this page, if one has, and to what.
 func (s *pageData) outcome() g.Node {
-	words, ok := outcomeTexts[s.kind][s.Query.Get("outcome")]
+	outcome, of := s.Query.Get("outcome"), s.Query.Get("of")
+	words, ok := outcomeTexts[s.kind][outcome]
 	if !ok {
 		return none()
 	}
+	if s.Job != nil && isUndone(s.Job, outcome, of) { // Or another replica has not read the job since, and soon will.
+		return el("div", id("outcome"), attr("role", "status"), attr("hidden"))
+	}
+
 	subject := nodes{code(watch.Abbreviate(s.Name)), text(" in " + s.Backend.Name)}
+	if tick, ok := tickOfSubject(of); ok {
+		subject = append(subject, text(", tick "+s.tickTime(tick)))
+	}
 	for _, p := range s.History() { // Another replica may not have seen the hold.
-		if p.Who.ID == s.Query.Get("of") {
+		if p.Who.ID == of {
 			subject = append(subject, text(", from "), person(p.Who))
 			break
 		}

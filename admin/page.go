@@ -62,7 +62,7 @@ type pageData struct {
 	Job        *watch.Job
 	Action     string      // on the job, to confirm
 	Subject    string      // of Action: see subjectOf
-	Rerun      pawl.JobRun // the tick that Subject names, if Action is a rerun
+	Tick       pawl.JobRun // the attempt that Subject names, if Action is on a tick
 	Impossible bool        // the action cannot be confirmed, because of FormError
 }
 
@@ -198,7 +198,7 @@ func (s *pageData) parts() []part {
 		{id: "failures", node: s.failures()}, {id: "answer", node: s.summary()}}
 	switch s.kind {
 	case oneJob:
-		return append(out, part{id: "runs", node: s.recentRuns()})
+		return append(out, part{id: "runs", node: s.recentRuns()}, part{id: "outcome", node: s.outcome()})
 	case oneLock:
 		if s.HoldID != "" {
 			out = append(out, part{id: "renewed", node: s.renewed()}, part{id: "effect", node: s.effect()})
@@ -289,7 +289,7 @@ func (s *pageData) To(view string, l *watch.Lock, hold string) string {
 // Stream returns the URL of this page's event stream.
 func (s *pageData) Stream() string {
 	q := url.Values{}
-	for _, k := range []string{"store", "name", "in", "q", "from", "jobs", "holders"} {
+	for _, k := range []string{"store", "name", "in", "q", "from", "jobs", "holders", "outcome", "of"} {
 		if v := s.Query.Get(k); v != "" {
 			q.Set(k, v)
 		}

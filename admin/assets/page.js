@@ -81,7 +81,9 @@ function patch(node, next) {
 // apply shows a message. It is HTML, and each element in it is the new version of the one with its id.
 function apply(message) {
   const focused = document.activeElement, area = focused.closest('.locks, #jobs, #answer, #names, #queue')
+  const shownOutcome = document.querySelector('#outcome:not([hidden])')
   for (const next of parse(message)) if (id(next.id)) patch(id(next.id), next)
+  if (shownOutcome?.hidden) shownOutcome.remove() // It was undone, and must not return when somebody repeats the action.
   if (area && document.activeElement !== focused) { // A link loses the focus when it moves.
     const links = [...area.querySelectorAll('a')]
     links.find(link => link.href === focused.href)?.focus({ preventScroll: true })

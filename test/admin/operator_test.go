@@ -269,7 +269,7 @@ func TestTwoBackendsAreToldApart(t *testing.T) {
 
 		b.visit(url + "job?name=report&store=" + us)
 		for _, action := range []string{"Rerun", "Pause", "Resume"} {
-			b.follow("#answer", "", action+"…")
+			b.follow("#answer", "", action)
 			b.shows("dialog", action+" report in "+us+"?")
 			b.press("upgrade\t" + action + "\r")
 			b.shows("#outcome", "report in "+us)

@@ -1,0 +1,75 @@
+package admin
+
+import (
+	"fmt"
+	"strings"
+
+	g "maragu.dev/gomponents"
+
+	"github.com/pawl-lock/pawl/internal/client/history"
+)
+
+// jobDialog asks for the confirmation of an action, or says why it is not possible.
+func (s *pageData) jobDialog() g.Node {
+	label := actionLabels[s.Action]
+	back, question := s.jobPage(), s.question(label)
+	if s.Action == actionDismiss {
+		question = s.question(label + " a tick of")
+	}
+	head := nodes{el("h1", id("question"), question), s.formError()}
+	dialog := nodes{attr("open"), attr("aria-labelledby", "question")}
+	if s.Impossible {
+		return el("dialog", dialog, head, el("p", class("actions"), button(back, "Show the job")))
+	}
+	return el("dialog", dialog, el("form", attr("method", "post"), attr("action", actionLink(s.Action, s.Job, s.Subject)),
+		head, s.consequences(),
+		el("label", text("Reason, logged with your user name "), code(s.Breaker), text(" "),
+			el("input", attr("name", "reason"), attr("value", s.Reason), flag(s.Action == actionPause, "required"),
+				flag(s.Action == actionPause, "data-max-bytes", fmt.Sprint(history.MaxText)),
+				attr("autocomplete", "off"), attr("maxlength", "500"), attr("autofocus"))),
+		el("label", text("Type "), el("mark", text(s.Action)), text(" to confirm "),
+			el("input", attr("name", "confirm"), attr("required"), attr("autocomplete", "off"))),
+		confirmButtons(back, label)))
+}
+
+// consequences says what an action does.
+func (s *pageData) consequences() g.Node {
+	j := s.Job
+	switch s.Action {
+	case actionPause:
+		running := "A run in progress continues."
+		if j.Running != nil {
+			running = "The run on " + j.Running.Node + " continues."
+		}
+		return el("p", text("Every tick is skipped until the job is resumed, also after a deployment. "+running))
+	case actionResume:
+		return el("dl", fact("Paused", s.pause(j.Pause)),
+			fact("Effect", text("A run that has stopped is taken over. The ticks of the pause stay skipped, and can be rerun")))
+	case actionDismiss:
+		return el("dl", s.tickFacts(), fact("Effect", text(s.effectOfDismissal())))
+	}
+	warning := j.RerunWarning(s.Tick)
+	return nodes{el("dl", s.tickFacts(), fact("When", text(j.RerunTiming(s.Tick)))),
+		when(warning != "", func() g.Node { return el("p", class("danger"), bold("Warning: "), text(warning+".")) })}
+}
+
+// tickFacts names the tick of an action, and its outcome.
+func (s *pageData) tickFacts() g.Node {
+	r := &s.Tick
+	return nodes{fact("Tick", bold(s.ZonedClock(r.Tick))),
+		fact("Outcome", text(r.Outcome), when(r.Node != "", func() g.Node { return text(" on " + r.Node) }), runError(r))}
+}
+
+func (s *pageData) effectOfDismissal() string {
+	var effects []string
+	if s.Tick.RerunRequested {
+		effects = append(effects, "The request for its rerun is withdrawn, unless a node has started it")
+	}
+	if s.Tick.Outstanding {
+		effects = append(effects, "The tick is no longer outstanding, and no node retries it. You can still rerun it")
+	}
+	if s.Job.Failing {
+		effects = append(effects, "The job stays failing until its latest tick succeeds")
+	}
+	return strings.Join(effects, ". ")
+}
