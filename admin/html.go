@@ -226,18 +226,23 @@ func (s *pageData) row(r watch.Row) g.Node {
 	if r.Waiters > 0 {
 		waiting = strconv.Itoa(r.Waiters)
 	}
-	remark := nodes{text(r.Remark.Text)}
-	if !r.Remark.Since.IsZero() {
-		remark = append(remark, text(" "), s.Ago(r.Remark.Since))
-	}
-	if !r.Remark.Until.IsZero() {
-		remark = append(remark, text(" "), s.Left(r.Remark.Until))
-	}
 	return el("tr", id(elementID(r.Backend, r.Name)), class(state),
 		cell("lock", anchor(s.To("lock", r.Lock, ""), attr("title", name[0]+name[1]), el("span", text(name[0])), bold(name[1]))),
 		cell("kind", text(s.Kind(r.Lock))), cell("who", who...), cell("age", age),
 		cell("waiting", text(waiting)), cell("lease", lease),
-		cell("token", text(token)), cell("store", text(r.Backend.Name)), cell("remark", remark...))
+		cell("token", text(token)), cell("store", text(r.Backend.Name)), cell("remark", s.remark(r.Remark)))
+}
+
+// remark is the status of a lock, with a time that the browser keeps counting.
+func (s *pageData) remark(r watch.Remark) g.Node {
+	out := nodes{text(r.Text)}
+	if !r.Since.IsZero() {
+		out = append(out, text(" "), s.Ago(r.Since))
+	}
+	if !r.Until.IsZero() {
+		out = append(out, text(" "), s.Left(r.Until))
+	}
+	return out
 }
 
 func (s *pageData) foot() g.Node {

@@ -65,6 +65,9 @@ func (s *pageData) jobPresent(j *watch.Job) g.Node {
 			text("for "), el("b", s.Ago(r.Started)), text(s.runDetails(r)+". "),
 			anchor(s.To("lock", &watch.Lock{Backend: j.Backend, Name: j.Name}, ""), text("See its lock"))))
 	}
+	if warning := s.lockWarning(j); warning != nil {
+		out = append(out, fact("Its lock", warning))
+	}
 	if j.Last != nil {
 		out = append(out, fact("Last run", bold(j.Last.Outcome), text(s.runDetails(j.Last)), runError(j.Last)))
 	}
@@ -90,7 +93,7 @@ func (s *pageData) jobPresent(j *watch.Job) g.Node {
 func (s *pageData) jobPast(j *watch.Job) g.Node {
 	failure := nodes{text("none")}
 	if r := j.LastFailure; r != nil {
-		failure = nodes{el("b", s.Ago(r.Started.Add(r.Duration)), text(" ago"))}
+		failure = nodes{el("b", s.timeOfFailure(r))}
 		if j.Last == nil || !j.Last.Started.Equal(r.Started) {
 			failure = append(failure, text(", "+r.Outcome+s.runDetails(r)), runError(r))
 		}

@@ -129,9 +129,11 @@ func (s *pageData) jobDetails(j *watch.Job) g.Node {
 	started := func(r *pawl.JobRun) g.Node {
 		return nodes{text("started "), el("b", s.Ago(r.Started), text(" ago")), text(" on " + r.Node)}
 	}
-	switch {
+	switch warning := s.lockWarning(j); {
 	case j.Pause != nil:
 		return s.pause(j.Pause)
+	case warning != nil:
+		return nodes{text("its lock: "), warning}
 	case j.Running != nil && j.Running.RerunRequested && !j.Slow && j.Overdue == "":
 		return nodes{text("a rerun "), started(j.Running)}
 	case j.Explanation() != "":
@@ -143,7 +145,27 @@ func (s *pageData) jobDetails(j *watch.Job) g.Node {
 	case j.Rerunnable != nil && j.Rerunnable.Skipped > 0:
 		return text("the latest tick was skipped")
 	case j.LastFailure != nil:
-		return nodes{text("last failure "), s.Ago(j.LastFailure.Started.Add(j.LastFailure.Duration)), text(" ago")}
+		return nodes{text("last failure "), s.timeOfFailure(j.LastFailure)}
+	}
+	return nil
+}
+
+// timeOfFailure says how long ago a run has failed. Of one that has died, only the start is known.
+func (s *pageData) timeOfFailure(r *pawl.JobRun) g.Node {
+	if r.Outcome == pawl.OutcomeDied {
+		return nodes{text("started "), s.Ago(r.Started), text(" ago")}
+	}
+	return nodes{s.Ago(r.Started.Add(r.Duration)), text(" ago")}
+}
+
+// lockWarning returns the status that the list of locks has for the mutex of a running job, or nil if that is normal.
+func (s *pageData) lockWarning(j *watch.Job) g.Node {
+	if j.Running == nil {
+		return nil
+	}
+	j.Backend.Want(j.Name)
+	if r := s.Find(j.Backend, j.Name); r != nil && r.Severity != watch.Normal {
+		return el("span", class("warning"), s.remark(r.Remark))
 	}
 	return nil
 }

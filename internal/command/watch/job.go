@@ -25,6 +25,7 @@ type Job struct {
 
 	whyFailing string // "" if the last run shows it
 	read       time.Time
+	noticed    time.Time // when a Board first read Last as ended; zero if it may have ended long before
 }
 
 // A job is overdue when a run should have begun this long ago. The time allows for a deployment and for clock skew.
@@ -50,12 +51,18 @@ const (
 	maxInterruptions = 10
 )
 
+// A call of RunTick that waits for a run takes it over within 2 s, or 10 s after an outage. It leaves no trace while it
+// waits, so only this time shows that there is none.
+const takeoverByCall = 20 * time.Second
+
 // longRun is how long a run may take if no later tick is known. PawlJobRunsLong in otel/alerts.yaml has the same limit.
 const longRun = 6 * time.Hour
 
 // JudgeJob assesses a history that was read at the given time. A paused job is neither failing nor overdue.
-func JudgeJob(job pawl.Job, read time.Time) Job {
-	j := Job{Job: job, Outstanding: len(job.OutstandingTicks()), Requested: requestedTicks(job), read: read}
+func JudgeJob(job pawl.Job, read time.Time) Job { return judgeJob(job, read, time.Time{}) }
+
+func judgeJob(job pawl.Job, read, noticed time.Time) Job {
+	j := Job{Job: job, Outstanding: len(job.OutstandingTicks()), Requested: requestedTicks(job), read: read, noticed: noticed}
 	runs := j.endedRuns()
 	if len(runs) > 0 {
 		j.Latest = &runs[0]
@@ -114,8 +121,10 @@ func (j *Job) continues(runs []pawl.JobRun) bool {
 		return false
 	case j.Running != nil && j.Running.Tick.Equal(latest.Tick):
 		return !j.Running.RerunRequested
-	case j.External, latest.NextAttempt.IsZero(): // No process may be waiting.
+	case latest.NextAttempt.IsZero():
 		return false
+	case j.External:
+		return j.read.Sub(j.noticed) <= takeoverByCall
 	case latest.Outcome == pawl.OutcomeDied && j.LastSuccess != nil: // It may have died at any time during its run.
 		return j.read.Sub(latest.NextAttempt) <= j.longestSuccess()+overdueAfter
 	}

@@ -88,12 +88,23 @@ func (s *Backend) recordJob(history pawl.Job, read time.Time) {
 	switch {
 	case s.jobs[name].read.After(read):
 	case HasHistory(history):
-		j := JudgeJob(history, read)
+		j := judgeJob(history, read, s.whenNoticed(history, read))
 		j.Backend = s
 		s.jobs[name] = j
 	default:
 		delete(s.jobs, name)
 	}
+}
+
+// whenNoticed returns Job.noticed for a history that has just been read. The caller holds s.mu.
+func (s *Backend) whenNoticed(history pawl.Job, read time.Time) time.Time {
+	switch old, isKnown := s.jobs[history.Name]; {
+	case !isKnown && !s.state.JobsListed, history.Last == nil:
+		return time.Time{}
+	case old.Last != nil && old.Last.Started.Equal(history.Last.Started):
+		return old.noticed
+	}
+	return read
 }
 
 // Job returns the last known state of a job, or nil. It marks the job as being viewed, so that it is polled.
