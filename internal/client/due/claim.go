@@ -81,6 +81,8 @@ func (r Rules) Admit(now time.Time, c Claim) Decision {
 		return skip(c.Tick, TooOld)
 	case c.Pause.Active && c.isTakeover(): // It is taken over after the pause.
 		return skip(c.Tick, Paused)
+	case c.Pause.Active && r.isBackfill(now, c): // The history would not list it as skipped, so no rerun could reach it.
+		return skip(c.Tick, Paused)
 	case c.Pause.Covers(c.Tick) && !c.hasBegun():
 		return skipForGood(c.Tick, Paused)
 	case !r.superseded(now, c):
@@ -140,6 +142,14 @@ func (r Rules) superseded(now time.Time, c Claim) bool {
 		return waited && c.Called.Before(deadline) && !now.Before(deadline)
 	}
 	return false
+}
+
+// isBackfill reports whether RunTick was called for an earlier tick that the job has never waited for, nor was paused at.
+func (r Rules) isBackfill(now time.Time, c Claim) bool {
+	if r.Caller != history.ByRunTick || c.History == nil || c.Pause.WasActive(c.Tick) {
+		return false
+	}
+	return c.Tick.Before(c.History.Pending) && c.History.Status(c.Tick, now).Outcome == history.Unknown
 }
 
 // isTakeover reports whether a run of the tick has begun. Without a history, any earlier holder may have begun one.
