@@ -11,6 +11,7 @@ import (
 func EnqueueHourly(ctx context.Context, locks *pawl.Client, enqueue func(ctx context.Context, id string) error) error {
 	hourly := locks.Schedule("digest", time.Hour).With(pawl.ScheduleOptions{Retries: 3})
 	return hourly.Run(ctx, func(ctx context.Context) error {
-		return enqueue(ctx, "digest:"+pawl.Tick(ctx).UTC().Format(time.RFC3339))
+		hour := pawl.Tick(ctx).UTC().Truncate(time.Hour)
+		return enqueue(ctx, "digest:"+hour.Format(time.RFC3339))
 	})
 }

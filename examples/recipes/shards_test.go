@@ -124,8 +124,9 @@ func TestShardsBillEachRowOnceDespiteAShutdown(t *testing.T) {
 
 // billRow follows the advice of the recipe.
 func billRow(ctx context.Context, locks *pawl.Client, db *sql.DB, records record.Table, id int) error {
-	key := fmt.Sprint("bill:", id, ":", pawl.Tick(ctx).Unix())
-	_, err := record.OnceInTx(ctx, locks, db, records, key, 24*time.Hour, func(ctx context.Context, tx *sql.Tx) (bool, error) {
+	const window = 30 * 24 * time.Hour
+	key := fmt.Sprint("bill:", id, ":", pawl.Tick(ctx).UTC().Format("2006-01-02T15"))
+	_, err := record.OnceInTx(ctx, locks, db, records, key, window, func(ctx context.Context, tx *sql.Tx) (bool, error) {
 		_, err := tx.ExecContext(ctx, "INSERT INTO charges VALUES (?, ?)", id, pawl.Tick(ctx).Unix())
 		return true, err
 	})
