@@ -82,6 +82,14 @@ func (s *pageData) HasAllLocks() bool {
 	return !slices.ContainsFunc(s.Backends, func(x *watch.Backend) bool { return s.States[x].LocksMissing() != nil })
 }
 
+// hasAllJobs is HasAllLocks for the jobs.
+func (s *pageData) hasAllJobs() bool {
+	return !slices.ContainsFunc(s.Backends, func(x *watch.Backend) bool { return s.States[x].JobsMissing() != nil })
+}
+
+// countFound returns how many locks and jobs match the query.
+func (s *pageData) countFound() int { return len(s.Found) + len(s.FoundJobs) }
+
 func and(words []string) string {
 	if n := len(words); n > 1 {
 		return strings.Join(words[:n-1], ", ") + " and " + words[n-1]
@@ -177,19 +185,26 @@ type branch struct {
 	N  int
 }
 
-// Names returns the largest branches below the selected prefix, sorted by name.
+// Names returns the largest branches of locks and jobs below the selected prefix, sorted by name.
 func (s *pageData) Names() []branch {
 	count := map[string]int{}
+	add := func(name string) {
+		rest := name[min(len(s.In), len(name)):]
+		if at := strings.IndexAny(rest, ":/"); at >= 0 && at < 60 {
+			count[name[:len(s.In)+at+1]]++
+		}
+	}
 	for _, r := range s.Found {
 		name := r.Name
 		if job, isTick := watch.JobOfTick(name); isTick { // The colons of its time separate no levels.
 			name = job
 		}
-		rest := name[min(len(s.In), len(name)):]
-		if at := strings.IndexAny(rest, ":/"); at >= 0 && at < 60 {
-			count[r.Name[:len(s.In)+at+1]]++
-		}
+		add(name)
 	}
+	for _, j := range s.FoundJobs {
+		add(j.Name)
+	}
+
 	var out []branch
 	for in, n := range count {
 		if n > 1 {
@@ -202,9 +217,9 @@ func (s *pageData) Names() []branch {
 	return out
 }
 
-// More returns how many locks are in none of the branches shown.
+// More returns how many locks and jobs are in none of the branches shown.
 func (s *pageData) More(shown []branch) int {
-	n := len(s.Found)
+	n := s.countFound()
 	for _, b := range shown {
 		n -= b.N
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 
 	g "maragu.dev/gomponents"
 
@@ -55,6 +56,30 @@ func button(href, words string) g.Node { return anchor(href, class("button"), te
 // fact is an entry of a definition list.
 func fact(name string, value ...g.Node) g.Node {
 	return nodes{el("dt", text(name)), el("dd", value...)}
+}
+
+// fullError shows the text of an error with its line breaks.
+func fullError(err string) g.Node {
+	var lines nodes
+	for line := range strings.Lines(err) {
+		if lines != nil {
+			lines = append(lines, el("br"))
+		}
+		lines = append(lines, text(strings.ReplaceAll(strings.TrimRight(line, "\r\n"), "\t", " ")))
+	}
+	return el("code", lines)
+}
+
+// briefError shows the text of an error in one line, for a table. Its tooltip has all of a long one.
+func briefError(err string) g.Node {
+	line := strings.Join(strings.Fields(err), " ")
+	return when(line != "", func() g.Node { return el("span", attr("title", line), text(watch.Abbreviate(line))) })
+}
+
+// nameLink is the name of a lock or a job in a table. Its end stays visible when space is short.
+func (s *pageData) nameLink(href, name string) g.Node {
+	parts := s.Split(name)
+	return anchor(href, attr("title", parts[0]+parts[1]), el("span", text(parts[0])), bold(parts[1]))
 }
 
 // document returns the whole page.
@@ -113,7 +138,7 @@ func (s *pageData) unread(x *watch.Backend) g.Node {
 	st := s.States[x]
 	return when(st.Unread != nil && st.Err == nil && s.kind == overview, func() g.Node {
 		return el("section", class("failure"), attr("role", "alert"),
-			el("h2", text(x.Name+": some locks cannot be read")), el("dl", fact("Error", code(st.Unread.Error()))))
+			el("h2", text(x.Name+": some locks cannot be read")), el("dl", fact("Error", fullError(st.Unread.Error()))))
 	})
 }
 
@@ -133,7 +158,7 @@ func (s *pageData) failures() g.Node {
 		return el("section", class("failure"), attr("role", "alert"),
 			el("h2", text(title)),
 			el("dl",
-				fact("Error", code(st.Err.Error())),
+				fact("Error", fullError(st.Err.Error())),
 				fact("What to do", text(advice+" The page retries every few seconds.")),
 				when(hasRows && s.kind == overview, func() g.Node {
 					return fact("Its data", text("Rows in italics show the last known state."))
@@ -160,8 +185,8 @@ func (s *pageData) names() g.Node {
 	if len(s.Rows) == 0 && len(s.Jobs) == 0 && !filtered {
 		kind += " none"
 	}
-	if !filtered && len(s.Jobs) == 0 && s.HasAllLocks() { // above a table of jobs, a count of locks would mislead
-		all = fmt.Sprint("All ", len(s.Found))
+	if !filtered && s.HasAllLocks() && s.hasAllJobs() {
+		all = fmt.Sprint("All ", s.countFound())
 	}
 	below := s.Names()
 	branch := func(in string, n int, current bool) g.Node {
@@ -174,7 +199,7 @@ func (s *pageData) names() g.Node {
 		out = append(out, text(" "), anchor(s.With("in", ""), attr("aria-current", "true"), text("Only "+s.Backend.Name)))
 	}
 	if s.In != "" {
-		out = append(out, branch(s.In, len(s.Found), true))
+		out = append(out, branch(s.In, s.countFound(), true))
 	}
 	for _, b := range below {
 		out = append(out, branch(b.In, b.N, false))
@@ -197,7 +222,7 @@ func (s *pageData) head() g.Node {
 
 // row is one lock in the table.
 func (s *pageData) row(r watch.Row) g.Node {
-	name, state := s.Split(r.Name), r.Severity.String()
+	state := r.Severity.String()
 	if r.Stale {
 		s, state = s.asOf(r.Seen), "stale"
 	}
@@ -227,7 +252,7 @@ func (s *pageData) row(r watch.Row) g.Node {
 		waiting = strconv.Itoa(r.Waiters)
 	}
 	return el("tr", id(elementID(r.Backend, r.Name)), class(state),
-		cell("lock", anchor(s.To("lock", r.Lock, ""), attr("title", name[0]+name[1]), el("span", text(name[0])), bold(name[1]))),
+		cell("lock", s.nameLink(s.To("lock", r.Lock, ""), r.Name)),
 		cell("kind", text(s.Kind(r.Lock))), cell("who", who...), cell("age", age),
 		cell("waiting", text(waiting)), cell("lease", lease),
 		cell("token", text(token)), cell("store", text(r.Backend.Name)), cell("remark", s.remark(r.Remark)))
@@ -247,12 +272,12 @@ func (s *pageData) remark(r watch.Remark) g.Node {
 
 func (s *pageData) foot() g.Node {
 	if len(s.Found) == 0 {
-		words := "No lock matches."
-		if !s.HasAllLocks() {
-			words = "None of the known locks matches. There may be others."
+		words := "No lock or job matches."
+		if !s.HasAllLocks() || !s.hasAllJobs() {
+			words = "None of the known locks and jobs matches. There may be others."
 		}
-		return el("p", id("foot"), class("foot"),
-			el("span", when(s.Search != "" || s.In != "", func() g.Node { return text(words) })))
+		nothingMatches := s.countFound() == 0 && (s.Search != "" || s.In != "")
+		return el("p", id("foot"), class("foot"), el("span", when(nothingMatches, func() g.Node { return text(words) })))
 	}
 	end := s.From + len(s.Shown)
 	pager := func(yes bool, from int, rel, word string) g.Node {

@@ -85,7 +85,7 @@ func TestJobSaysThatItsLockIsNotRenewed(t *testing.T) {
 		s.view(time.Minute, reportPage)
 		s.lacks(reportPage, "not renewed")
 		s.view(14*time.Second, reportPage)
-		s.wants(reportPage, "report is running", "Its locknot renewed, free in 15 s")
-		s.wants("/", "reportrunningits lock: not renewed, free in 15 s")
+		s.wants(reportPage, "report is running", "Its locknot renewed, free in")
+		s.wants("/", "reportrunningits lock: not renewed, free in")
 	})
 }

@@ -105,7 +105,7 @@ func (s *pageData) jobPast(j *watch.Job) g.Node {
 }
 
 func runError(r *pawl.JobRun) g.Node {
-	return when(r.Error != "", func() g.Node { return el("p", class("error"), code(r.Error)) })
+	return when(r.Error != "", func() g.Node { return el("p", class("error"), fullError(r.Error)) })
 }
 
 // pause says who has paused a job, when and why.
@@ -160,5 +160,5 @@ func (s *pageData) recentRun(r pawl.JobRun) g.Node {
 		el("td", class("state"), text(r.Outcome)), el("td", class("attempt"), text(attempt)),
 		el("td", class("started"), text(started)), el("td", class("took"), text(took)),
 		el("td", class("node"), text(r.Node)),
-		el("td", class("why"), flag(r.Error != "", "title", r.Error), text(watch.Abbreviate(watch.RunDetails(&r)))))
+		el("td", class("why"), briefError(watch.RunDetails(&r))))
 }

@@ -19,27 +19,35 @@ const (
 	maxJobRows = 500
 )
 
-// foundJobs returns the jobs that match the query, the troubled ones first.
-func (s *pageData) foundJobs() []watch.Job {
+// selectJobs picks the jobs that match the query.
+func (s *pageData) selectJobs() {
+	s.FoundJobs = s.Jobs
+	if s.In == "" && s.Search == "" {
+		return
+	}
 	want := strings.ToLower(s.Search)
 	has := func(text string) bool { return contains(text, want) }
 	ranOn := func(r *pawl.JobRun) bool { return r != nil && has(r.Node) }
-	return slices.DeleteFunc(slices.Clone(s.Jobs), func(j watch.Job) bool {
+	s.FoundJobs = slices.DeleteFunc(slices.Clone(s.Jobs), func(j watch.Job) bool {
 		return !strings.HasPrefix(j.Name, s.In) || !(has(j.Name) || ranOn(j.Running) || ranOn(j.Last))
 	})
 }
 
 // jobTrouble says how many jobs need attention, if some do.
 func (s *pageData) jobTrouble() string {
+	trouble := fmt.Sprint(s.TroubledJobs, " jobs need attention")
 	if s.TroubledJobs == 1 {
-		return "1 job needs attention"
+		trouble = "1 job needs attention"
 	}
-	return fmt.Sprint(s.TroubledJobs, " jobs need attention")
+	if !s.hasAllJobs() {
+		return "At least " + trouble
+	}
+	return trouble
 }
 
 // jobs returns the table of jobs. It is empty if there are none.
 func (s *pageData) jobs() g.Node {
-	found := s.foundJobs()
+	found := s.FoundJobs
 	listing := g.Map(s.Backends, func(x *watch.Backend) g.Node {
 		return when(s.States[x].ListsJobs(), func() g.Node { return el("p", text("Listing the jobs in "+x.Name)) })
 	})
@@ -95,7 +103,7 @@ func (s *pageData) job(j watch.Job) g.Node {
 		kind, state, details = "stale", "not known", text("it was "+j.State()+" at "+s.Clock(j.ReadAt()))
 	}
 	return el("tr", class(kind),
-		el("td", class("job"), anchor(jobLink("job", &j), code(watch.Abbreviate(j.Name)))),
+		el("td", class("job"), s.nameLink(jobLink("job", &j), j.Name)),
 		el("td", class("state"), text(state)),
 		el("td", class("outstanding"), when(j.Outstanding > 0 && kind != "stale", func() g.Node { return text(fmt.Sprint(j.Outstanding)) })),
 		el("td", class("why"), details),
@@ -141,7 +149,7 @@ func (s *pageData) jobDetails(j *watch.Job) g.Node {
 	case j.Running != nil:
 		return started(j.Running)
 	case j.Latest != nil && j.Latest.Error != "":
-		return el("span", attr("title", j.Latest.Error), bold(j.Latest.Outcome), text(": "+watch.Abbreviate(j.Latest.Error)))
+		return nodes{bold(j.Latest.Outcome), text(": "), briefError(j.Latest.Error)}
 	case j.Rerunnable != nil && j.Rerunnable.Skipped > 0:
 		return text("the latest tick was skipped")
 	case j.LastFailure != nil:
@@ -219,7 +227,7 @@ func (s *pageData) jobsUnread(x *watch.Backend) g.Node {
 	st := s.States[x]
 	return when(st.JobsUnread != nil && st.Err == nil && s.kind != oneLock, func() g.Node {
 		return el("section", class("failure"), attr("role", "alert"),
-			el("h2", text(x.Name+": some jobs cannot be read")), el("dl", fact("Error", code(st.JobsUnread.Error()))))
+			el("h2", text(x.Name+": some jobs cannot be read")), el("dl", fact("Error", fullError(st.JobsUnread.Error()))))
 	})
 }
 
@@ -239,7 +247,7 @@ func (p *Page) serveJobs(w http.ResponseWriter, r *http.Request) {
 			out.Errors[x.Name] = err.Error()
 		}
 	}
-	for _, j := range s.foundJobs() {
+	for _, j := range s.FoundJobs {
 		one := j.JSON()
 		if s.IsStale(&j) {
 			one.State, one.Failing, one.Overdue = stateUnknown, false, false

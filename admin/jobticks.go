@@ -38,10 +38,9 @@ func (s *pageData) rerunnableTick(j *watch.Job, r pawl.JobRun) g.Node {
 			return nodes{anchor(actionLink(action, j, subjectOfTick(r)), text(actionLabels[action]+"…")), text(" ")}
 		})
 	})
-	details := watch.TickDetails(&r)
 	return el("tr", el("td", class("tick"), attr("title", plan.Format(r.Tick)), bold(s.tickTime(r.Tick))),
 		el("td", class("state"), text(r.Outcome)), el("td", class("status"), status), el("td", class("action"), actions),
-		el("td", class("why"), attr("title", details), text(watch.Abbreviate(details))))
+		el("td", class("why"), briefError(watch.TickDetails(&r))))
 }
 
 // jobCommands shows the job's buttons as commands, and the one for all outstanding ticks if those miss any.

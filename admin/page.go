@@ -49,6 +49,8 @@ type pageData struct {
 	Shown   []watch.Row
 	From    int
 
+	FoundJobs []watch.Job // all that match, in the order of Jobs
+
 	Name      string    // of one lock or job
 	Read      time.Time // when that was last read; zero: not yet
 	Current   bool      // Row or Job is its present state, also if nil
@@ -79,6 +81,7 @@ func (p *Page) pageData(r *http.Request, kind pageKind) *pageData {
 	}
 	if kind == overview {
 		s.selectRows()
+		s.selectJobs()
 		return s
 	}
 	s.Name = q.Get("name")

@@ -169,7 +169,8 @@ func (s *Backend) recordFailedListing(err error) {
 
 // recordJobListing records how a listing of jobs has ended. The caller holds s.mu.
 func (s *Backend) recordJobListing(began time.Time, unread error) {
-	s.state.JobsListed, s.state.JobsUnread = unread == nil, unread
+	isCurrent := !began.Before(s.state.jobsFailed) // The jobs of a listing that began before the end of an outage are not.
+	s.state.JobsListed, s.state.JobsUnread = unread == nil && isCurrent, unread
 	if unread != nil && began.After(s.state.jobsFailed) {
 		s.state.jobsFailed = began
 	}
