@@ -85,7 +85,12 @@ func (c *tickChange) selectToRerun(ctx context.Context) (*history.ExtraRequest, 
 	case earlier == nil && len(c.entries.Actions.Extra) >= history.MaxExtra:
 		return nil, refuseRerun("it has had %d such requests within its last %d ticks", history.MaxExtra, history.RememberedTicks)
 	}
-	return &history.ExtraRequest{Tick: c.Tick, Attempt: s.Attempt, Succeeded: hasSucceeded, At: c.now.UTC(), Until: until.UTC()}, nil
+
+	extra := &history.ExtraRequest{Tick: c.Tick, Attempt: s.Attempt, Succeeded: hasSucceeded, At: c.now.UTC(), Until: until.UTC()}
+	if earlier != nil && earlier.Succeeded {
+		extra.Previous = earlier.Attempt
+	}
+	return extra, nil
 }
 
 // findTick returns the status of c.Tick, corrected by its record. If a request for it would be an extra one, until says when

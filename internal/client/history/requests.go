@@ -33,6 +33,7 @@ type Actions struct {
 type ExtraRequest struct {
 	Request
 	Succeeded bool      `json:"succeeded,omitempty"`
+	Previous  int       `json:"previous,omitempty"` // the attempt of an earlier repeat's request, which a withdrawal restores
 	At        time.Time `json:"at"`
 	Until     time.Time `json:"until"` // when the job forgets the tick, and could no longer tell that the run has happened
 }
@@ -131,7 +132,13 @@ func (a *Actions) Withdraw(s Status) {
 	if a.Names(s) {
 		a.Tick, a.Attempt = time.Time{}, 0
 	}
-	a.Extra = slices.DeleteFunc(a.Extra, func(r ExtraRequest) bool { return r.Names(s) })
+	switch i := slices.IndexFunc(a.Extra, func(r ExtraRequest) bool { return r.Names(s) }); {
+	case i < 0:
+	case a.Extra[i].Previous > 0:
+		a.Extra[i].Attempt, a.Extra[i].Previous = a.Extra[i].Previous, 0
+	default:
+		a.Extra = slices.Delete(a.Extra, i, i+1)
+	}
 }
 
 // Dismiss notes that the last attempt of s needs no rerun.

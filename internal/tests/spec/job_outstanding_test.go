@@ -243,6 +243,9 @@ func TestSucceededTickIsRepeatedOnce(t *testing.T) {
 
 			f.refused(f.observer.RerunTicks, pawl.TickSelection{Tick: f.at(hour), Succeeded: true, Attempt: new(3)}, "attempt 2")
 			f.act(f.observer.RerunTicks, pawl.TickSelection{Tick: f.at(hour), Succeeded: true, Attempt: new(2)})
+			f.dismissAll()
+			want(t, "a request after a withdrawn one", f.repeat(hour), fmt.Sprint(hour, "#2 succeeded"))
+			f.act(f.observer.RerunTicks, pawl.TickSelection{Tick: f.at(hour), Succeeded: true, Attempt: new(2)})
 			f.until("29h20m")
 			wantCalls(t, calls, 32)
 			f.until("50h")
