@@ -12,7 +12,8 @@ import (
 func Backfill(ctx context.Context, job *pawl.Schedule, ticks []time.Time, fn func(context.Context) error) error {
 	for _, tick := range ticks {
 		err := job.RunTick(ctx, tick, time.Hour, fn) // waits up to an hour for another run of the job
-		if e, ok := errors.AsType[*pawl.TickError](err); ok && (e.Reason == pawl.TickSucceeded || e.Reason == pawl.TickUnknown) {
+		var e *pawl.TickError
+		if errors.As(err, &e) && (e.Reason == pawl.TickSucceeded || e.Reason == pawl.TickUnknown) {
 			continue // It was run. The history keeps the failures, but only the latest successes.
 		}
 		if err != nil {

@@ -89,7 +89,8 @@ func (b Billing) job(locks *pawl.Client, tenant string) (*pawl.Schedule, func(co
 	job = job.With(pawl.ScheduleOptions{Attempts: 10, Retries: 14})
 	return job, func(ctx context.Context) error {
 		err := permits.Do(ctx, func(ctx context.Context) error { return b.bill(ctx, locks, tenant) })
-		if lost, ok := errors.AsType[*pawl.LostError](err); ok && lost.Reason == pawl.TooLong {
+		var lost *pawl.LostError
+		if errors.As(err, &lost) && lost.Reason == pawl.TooLong {
 			panic(err) // An error would be retried, and hang again. The schedule recovers a panic, and fails the tick.
 		}
 		return err
