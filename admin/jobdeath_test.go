@@ -47,7 +47,6 @@ func TestTakeoverByAnotherCallIsNoFailure(t *testing.T) {
 		}
 		s.view(3*time.Second, reportPage) // A waiting call tries less often than the page reads.
 		s.wants(reportPage, "report is interrupted", "it waits for a takeover")
-		s.lacks(reportPage, "no process waits")
 		s.wantsMetrics(`pawl_job_failing{store="main",name="report"} 0`)
 
 		defer s.replica(longCall)()

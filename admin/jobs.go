@@ -95,6 +95,10 @@ func (s *pageData) withOutstanding(jobs []watch.Job) string {
 // job returns the row of a job.
 func (s *pageData) job(j watch.Job) g.Node {
 	kind, state, details := j.State(), j.State(), s.withRequests(&j, s.jobDetails(&j))
+	outstanding := ""
+	if j.Outstanding > 0 && !s.IsStale(&j) {
+		outstanding = fmt.Sprint(j.Outstanding)
+	}
 	if j.Slow && !j.Troubled() {
 		kind += " slow"
 	}
@@ -105,7 +109,7 @@ func (s *pageData) job(j watch.Job) g.Node {
 	return el("tr", class(kind),
 		el("td", class("job"), s.nameLink(jobLink("job", &j), j.Name)),
 		el("td", class("state"), text(state)),
-		el("td", class("outstanding"), when(j.Outstanding > 0 && kind != "stale", func() g.Node { return text(fmt.Sprint(j.Outstanding)) })),
+		el("td", class("outstanding"), text(outstanding)),
 		el("td", class("why"), details),
 		el("td", class("success"), s.lastSuccess(&j)),
 		el("td", class("next"), s.nextTick(&j)),

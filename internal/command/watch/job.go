@@ -11,7 +11,7 @@ import (
 )
 
 // Job is the history of a schedule with its assessment. The command line, the web UI and the metrics all use it, so
-// they agree.
+// they agree, except that a single read cannot allow for takeoverByCall.
 type Job struct {
 	pawl.Job
 	Backend *Backend     // nil outside a Board

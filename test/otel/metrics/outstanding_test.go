@@ -14,7 +14,8 @@ import (
 func TestAlertOfTheManualForOutstandingTicks(t *testing.T) {
 	const alert, lasts, repair = "InvoicesOutstanding", 70 * minute, 50 * minute
 	rules := rulesOfTheManual(t, alert)
-	repairAt := func(at time.Duration, action func(*pawl.Client, context.Context, string, pawl.TickSelection) ([]pawl.JobRun, error)) func(*fleet) {
+	type tickAction = func(*pawl.Client, context.Context, string, pawl.TickSelection) ([]pawl.JobRun, error)
+	repairAt := func(at time.Duration, action tickAction) func(*fleet) {
 		return func(f *fleet) {
 			f.failOnce("invoice:acme")
 			f.after(at, func() {
