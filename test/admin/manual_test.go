@@ -35,7 +35,7 @@ func TestPicturesOfTheManual(t *testing.T) {
 			return result
 		})
 	}
-	do(t, ctx, chromedp.EmulateViewport(1280, 720), chromedp.Navigate(url+"job?store=redis-main&name=invoices"))
+	do(t, ctx, chromedp.EmulateViewport(1280, 706), chromedp.Navigate(url+"job?store=redis-main&name=invoices"))
 	awaitText(t, ctx, "#answer", "invoices is failing")
 	awaitText(t, ctx, ".runs", "succeeded")
 	shot(t, ctx, "web-ui-jobs")
