@@ -150,6 +150,7 @@ func (s jobStore) currentHistory(ctx context.Context) (history.History, error) {
 // current returns the stored history h as it is now.
 func (s jobStore) current(ctx context.Context, h history.History) (history.History, error) {
 	h, err := s.checkRunning(ctx, h)
+	s.applyRecords(ctx, &h)
 	h.Remember(nil, time.Now())
 	return h, err
 }
@@ -175,27 +176,26 @@ func (s jobStore) checkRunning(ctx context.Context, h history.History) (history.
 	// A run stores its outcome before it releases the mutex. So a second read shows whether it has merely ended.
 	h, err = s.history(ctx)
 	if run.Is(h.Running) {
-		s.endRun(ctx, &h)
+		h.SetLast(h.Running.Died())
 	}
 	return h, err
 }
 
-// endRun ends the run in progress, if there is one. The caller knows that its hold is gone. Its node may have recorded it,
-// and then failed to store its outcome.
-func (s jobStore) endRun(ctx context.Context, h *history.History) {
-	if h.Running == nil {
-		return
+// applyRecords completes the runs that are listed as died. Their nodes may have recorded them, even later, and not have
+// stored their outcomes.
+func (s jobStore) applyRecords(ctx context.Context, h *history.History) {
+	for _, run := range h.Unexplained() {
+		record, err := s.result(ctx, jobname.OfClaim(s.name, run.Tick, run.Rerun))
+		switch {
+		case err != nil, hasMark(record.Value, skipMark):
+			continue
+		case hasMark(record.Value, successMark):
+			run.Final, run.Outcome, run.Error = true, history.Succeeded, ""
+		default:
+			run.Final, run.Error = true, "the run has ended, but its node could not store the outcome"
+		}
+		h.Put(run)
 	}
-	run := h.Running.Died()
-	record, err := s.result(ctx, jobname.OfClaim(s.name, run.Tick, run.Rerun))
-	switch {
-	case err != nil, hasMark(record.Value, skipMark):
-	case hasMark(record.Value, successMark):
-		run.Final, run.Outcome, run.Error = true, history.Succeeded, ""
-	default:
-		run.Final, run.Error = true, "the run has ended, but its node could not store the outcome"
-	}
-	h.SetLast(run)
 }
 
 // entries reads the history, the pause, and the requests for the given ticks. Without any, it reads all requests.

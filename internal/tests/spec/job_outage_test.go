@@ -106,6 +106,28 @@ func TestRunThatEndsInAnOutageIsRecordedAfterLaterTicks(t *testing.T) {
 }
 
 // A node that polls learns of the run only after the outage.
+// The node that starts the next tick stores the run as died. The other records it just after that, and waits for that tick.
+func TestSuccessThatIsRecordedLateIsNotOutstanding(t *testing.T) {
+	withSite(t, func(s *site) {
+		first, second := s.addServer(0), s.addServer(0)
+		s.run(first, "job", 1, time.Hour, takes(50*time.Minute))
+		s.until(time.Minute)
+		s.run(second, "job", 1, time.Hour, takes(50*time.Minute))
+		s.outage("refusing", 50*time.Minute-time.Second, time.Hour+time.Minute, first)
+		s.outage("refusing", 50*time.Minute-time.Second, time.Hour+time.Second, second)
+
+		s.until(time.Hour + 10*time.Minute)
+		for job, err := range s.operator.Jobs(s.ctx, "job") {
+			wantIs(s.T, err, nil)
+			want(s.T, "the running tick", job.Running.Tick.Sub(s.epoch), time.Hour)
+			want(s.T, "the last outcome", job.Last.Outcome, pawl.OutcomeSucceeded)
+			requested, err := s.operator.RerunTicks(s.ctx, job.Name, pawl.TickSelection{All: true})
+			wantIs(s.T, err, nil)
+			want(s.T, "the ticks to rerun", len(requested)+len(job.OutstandingTicks()), 0)
+		}
+	})
+}
+
 func TestRerunThatEndsInAnOutageIsNotRepeated(t *testing.T) {
 	eachOutage(t, func(s *site, kind string) {
 		const jobs = 20
