@@ -2,8 +2,10 @@ package spec
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -15,9 +17,10 @@ import (
 	"github.com/pawl-lock/pawl/internal/client/plan"
 )
 
-// TestEveryTickEnds combines deployments, edits of the plan and its zone, pauses, deaths, downtimes, outages and reruns at
-// random. Afterwards every tick has succeeded or is shown as failed or skipped, and a rerun of each makes all succeed, once.
-// In every other scenario the plans have a gap of several days.
+// TestEveryTickEnds combines deployments, edits of the plan and its zone, pauses, deaths, downtimes, outages and an operator's
+// actions at random. Afterwards every tick has succeeded, is outstanding, or was skipped or dismissed on purpose. A rerun of
+// each makes all succeed, and a tick succeeds again only once for each explicit request. In every other scenario the plans
+// have a gap of several days.
 func TestEveryTickEnds(t *testing.T) {
 	for seed := range *tickSeeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -25,6 +28,7 @@ func TestEveryTickEnds(t *testing.T) {
 				s := newTickScenario(f, seed)
 				for range 25 {
 					s.step()
+					s.operate()
 				}
 				s.settle()
 				s.checkShown()
@@ -72,18 +76,22 @@ type tickScenario struct {
 
 	owed      map[time.Time]bool // the ticks that have begun, or were due under the only plan in use
 	countedTo time.Time          // of the latter
+	dropped   time.Time          // by the last edit that has left a gap
 
 	mu        sync.Mutex
 	log       string
 	running   map[*jobNode]bool
-	runEnds   time.Time // of the last run, if nothing stops it
-	succeeded map[time.Time]bool
-	healthy   bool // every run succeeds
+	runEnds   time.Time          // of the last run, if nothing stops it
+	succeeded map[time.Time]bool // and has had no request for a repeat since
+	repeats   map[time.Time]int  // the requests for a repeat that were not withdrawn
+	dismissed map[time.Time]bool // and not requested since
+	healthy   bool               // every run succeeds
 }
 
 func newTickScenario(f *fleet, seed uint64) *tickScenario {
 	s := &tickScenario{fleet: f, random: rand.New(rand.NewPCG(seed, 0)), gap: time.Duration(seed%2) * 5 * day, countedTo: time.Now(),
-		owed: map[time.Time]bool{}, running: map[*jobNode]bool{}, succeeded: map[time.Time]bool{}}
+		owed: map[time.Time]bool{}, running: map[*jobNode]bool{}, succeeded: map[time.Time]bool{}, repeats: map[time.Time]int{},
+		dismissed: map[time.Time]bool{}}
 	s.options = pawl.ScheduleOptions{SkipMissed: s.random.IntN(4) == 0, Attempts: s.random.IntN(4), Retries: s.random.IntN(2)}
 	s.plan = s.newPlan(0, 0)
 	s.startNode()
@@ -108,6 +116,9 @@ func (s *tickScenario) work(ctx context.Context, n *jobNode) error {
 	s.mu.Lock()
 	if len(s.running) > 0 || s.succeeded[tick] {
 		s.t.Errorf("VIOLATION: the tick %v has succeeded, or overlaps another run", tick)
+	}
+	if s.dismissed[tick] {
+		s.t.Errorf("VIOLATION: the tick %v was dismissed", tick)
 	}
 	s.owed[tick], s.running[n] = true, true
 	s.runEnds = time.Now().Add(scenarioWork)
@@ -166,11 +177,17 @@ func (s *tickScenario) deploy(p pawl.Plan) {
 		s.stopNode()
 	}
 	s.pass(0)
+	if s.job().Next.Equal(s.dropped) { // No node has stored the plan that dropped it.
+		s.mu.Lock()
+		delete(s.owed, s.dropped)
+		s.mu.Unlock()
+	}
 	now := time.Now()
 	last, dropped, first := plan.Last(s.plan, now), s.plan.Next(now), p.Next(now)
 	if slower := max(dropped.Sub(last), first.Sub(plan.Last(p, now))); dropped.Before(first) && first.Sub(last) > slower*3/2 {
 		s.mu.Lock()
-		s.owed[dropped.UTC()] = true
+		s.dropped = dropped.UTC()
+		s.owed[s.dropped] = true
 		s.mu.Unlock()
 	}
 
@@ -254,7 +271,77 @@ func (s *tickScenario) setPaused(paused bool) {
 
 func (s *tickScenario) request(r pawl.JobRun) {
 	s.note("request for %v, attempt %d", r.Tick, r.Attempt)
+	s.mu.Lock()
+	delete(s.dismissed, r.Tick)
+	s.mu.Unlock()
 	wantIs(s.t, s.observer.RerunJob(s.t.Context(), "job", r.Tick, r.Attempt), nil)
+}
+
+// operate applies an operator's action now and then.
+func (s *tickScenario) operate() {
+	synctest.Wait()
+	switch s.random.IntN(8) {
+	case 0:
+		s.act(s.observer.RerunTicks, "rerun", pawl.TickSelection{All: true})
+	case 1:
+		s.dismiss(pawl.TickSelection{All: true})
+	case 2:
+		if ticks := s.job().RerunnableTicks(); len(ticks) > 0 {
+			s.dismiss(pawl.TickSelection{Tick: ticks[s.random.IntN(len(ticks))].Tick})
+		}
+	case 3, 4, 5:
+		s.mu.Lock()
+		ticks := slices.SortedFunc(maps.Keys(s.succeeded), time.Time.Compare)
+		s.mu.Unlock()
+		if len(ticks) > 0 {
+			s.repeat(ticks[s.random.IntN(min(len(ticks), 4))], s.random.IntN(3) == 0)
+		}
+	}
+}
+
+// act applies an action, which may be refused.
+func (s *tickScenario) act(action tickAction, name string, selection pawl.TickSelection) []pawl.JobRun {
+	ticks, err := action(s.t.Context(), "job", selection)
+	if !errors.Is(err, pawl.ErrInvalid) {
+		wantIs(s.t, err, nil)
+	}
+	s.note("%s %+v: %s %v", name, selection, s.describe(ticks), err)
+	return ticks
+}
+
+func (s *tickScenario) dismiss(selection pawl.TickSelection) {
+	ticks := s.act(s.observer.DismissTicks, "dismiss", selection)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, r := range ticks {
+		s.dismissed[r.Tick] = r.Dismissed
+		if r.Outcome == pawl.OutcomeSucceeded {
+			s.succeeded[r.Tick] = true
+			s.repeats[r.Tick]--
+		}
+	}
+}
+
+// repeat requests that tick runs again. Only its first request counts, and one that names the attempt of the last success.
+func (s *tickScenario) repeat(tick time.Time, nameAttempt bool) {
+	selection := pawl.TickSelection{Tick: tick, Succeeded: true, DryRun: true}
+	found := s.act(s.observer.RerunTicks, "preview", selection)
+	if len(found) == 0 {
+		return
+	}
+	if nameAttempt {
+		selection.Attempt = &found[0].Attempt
+	}
+
+	s.mu.Lock()
+	if s.succeeded[tick] && found[0].Outcome == pawl.OutcomeSucceeded && (nameAttempt || s.repeats[tick] == 0) {
+		s.succeeded[tick] = false
+		s.repeats[tick]++
+		delete(s.dismissed, tick) // It may have seemed to have died.
+	}
+	s.mu.Unlock()
+	selection.DryRun = false
+	s.act(s.observer.RerunTicks, "repeat", selection)
 }
 
 // settle lets one node run until every tick that is owed has passed, and no run is in progress.
@@ -284,8 +371,18 @@ func (s *tickScenario) checkShown() {
 			s.t.Errorf("VIOLATION: the tick %v is lost", tick)
 		} else if r := shown[i]; r.Outcome == "interrupted" || !r.NextAttempt.IsZero() || r.RerunRequested {
 			s.t.Errorf("the tick %v has not ended: %+v", tick, r)
+		} else if r.Outstanding == s.wasChosen(r) {
+			s.t.Errorf("VIOLATION: the tick %v is outstanding although somebody chose its loss, or the reverse: %+v", tick, r)
 		}
 	}
+}
+
+// wasChosen reports whether a tick has not succeeded because somebody wanted that.
+func (s *tickScenario) wasChosen(r pawl.JobRun) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	wasLate := r.SkipReason == pawl.SkippedMissed || r.SkipReason == pawl.SkippedOverlap
+	return s.dismissed[r.Tick] || r.SkipReason == pawl.SkippedPaused || wasLate && s.options.SkipMissed
 }
 
 func (s *tickScenario) rerunAll() {
@@ -293,10 +390,14 @@ func (s *tickScenario) rerunAll() {
 	s.healthy = true
 	s.mu.Unlock()
 	for _, r := range s.job().RerunnableTicks() {
-		s.request(r)
+		if !r.Outstanding {
+			s.request(r)
+		}
 	}
+	s.act(s.observer.RerunTicks, "rerun", pawl.TickSelection{All: true})
 	s.pass(9 * time.Hour)
 	if left := s.unsucceeded(); len(left) > 0 {
 		s.t.Errorf("these ticks were not rerun: %v", left)
 	}
+	s.wantOutstanding("")
 }
