@@ -17,10 +17,10 @@ import (
 	"github.com/pawl-lock/pawl/internal/client/plan"
 )
 
-// TestEveryTickEnds combines deployments, edits of the plan and its zone, pauses, deaths, downtimes, outages and an operator's
-// actions at random. Afterwards every tick has succeeded, is outstanding, or was skipped or dismissed on purpose. A rerun of
-// each makes all succeed, and a tick succeeds again only once for each explicit request. In every other scenario the plans
-// have a gap of several days.
+// TestEveryTickEnds combines deployments, edits of the plan and its zone, pauses, deaths, downtimes, outages and an
+// operator's actions at random. Afterwards every tick has succeeded, is outstanding, or was skipped or dismissed on
+// purpose. A rerun of each makes all succeed, and a tick succeeds again only once for each explicit request. In every
+// other scenario the plans have a gap of several days.
 func TestEveryTickEnds(t *testing.T) {
 	for seed := range *tickSeeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

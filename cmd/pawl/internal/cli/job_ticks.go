@@ -128,7 +128,8 @@ func (o *actionFlags) describeTick(c *jobChange, r pawl.JobRun) string {
 	return fmt.Sprintf("%s was repeated already, and attempt %d has not succeeded. Rerun that without --succeeded", tick, r.Attempt)
 }
 
-// noteRemaining tells the user what an action has not covered. command is "job" or "jobs", and operand is the one that it got.
+// noteRemaining tells the user what an action has not covered. command is "job" or "jobs", and operand is the one that it
+// got.
 func (o *actionFlags) noteRemaining(g *globals, t target, jobs []watch.Job, changes []jobChange, command, operand string) {
 	selected := map[*watch.Job][]pawl.JobRun{}
 	for _, c := range changes {
