@@ -145,8 +145,9 @@ func (r Rules) superseded(now time.Time, c Claim) bool {
 }
 
 // isBackfill reports whether RunTick was called for an earlier tick that the job has never waited for, nor was paused at.
+// The first call after an edit of the plan has such a tick too, but that one is due.
 func (r Rules) isBackfill(now time.Time, c Claim) bool {
-	if r.Caller != history.ByRunTick || c.History == nil || c.Pause.WasActive(c.Tick) {
+	if r.Caller != history.ByRunTick || c.History == nil || !c.History.Follows(r.Plan) || c.Pause.WasActive(c.Tick) {
 		return false
 	}
 	return c.Tick.Before(c.History.Pending) && c.History.Status(c.Tick, now).Outcome == history.Unknown
