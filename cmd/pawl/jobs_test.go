@@ -191,7 +191,7 @@ func TestAnyTickIsRerun(t *testing.T) {
 	}
 
 	s.prints("job --rerun --tick "+at(earlier)+" report", 0, `requested a rerun`)
-	s.prints("job report", 2, `^These ticks can be run again.*\n.*\n\S+ +failed +1 +a rerun is requested$`)
+	s.prints("job report", 2, `^These ticks can be run again.*\n.*\n\S+ +failed +1 +outstanding, rerun requested \w+ ago +no paper$`)
 	wantCall(at(latest)) // The tick that is due comes first.
 	s.prints("jobs --needs-attention", 0, `^report +ok .* 1 +1 requested$`)
 	s.prints("job --rerun report", 1, `has succeeded.*--tick, and add --succeeded$`, `--rerun --all report$`)

@@ -45,8 +45,8 @@ a line NAME=PASSWORD for each one that needs a password.
 
 By default every user of this machine can read the page, and nobody else.
 --auth-file requires a login, and a change of that file takes effect at once.
---allow-unlock lets logged-in users force-release locks, and rerun, pause and
-resume jobs.
+--allow-unlock lets logged-in users force-release locks, rerun and dismiss
+ticks, and pause and resume jobs.
 
 /locks.json and /jobs.json have the same data, and /metrics is for Prometheus.`,
 		Example: `  pawl serve
