@@ -19,6 +19,7 @@ import (
 var exempt = map[string]string{
 	"pawl.Job.RerunnableTicks":  "its receiver is a result of pawl, not an argument",
 	"pawl.Job.Recent":           "its receiver is a result of pawl, not an argument",
+	"pawl.Job.OutstandingTicks": "its receiver is a result of pawl, not an argument",
 	"fence.Refused":             "it reads no string of the lease",
 	"fence.WithLease":           "the lease stays the caller's, as any value of a context does",
 	"fence.WithSharedLease":     "the lease stays the caller's, as any value of a context does",

@@ -197,6 +197,14 @@ var jobCases = cases{
 		c.failJob(c.other.Schedule("job", time.Hour))
 		c.must(c.locks.RerunJob(c.ctx, c.temporary("job"), time.Now().Truncate(time.Hour), 1))
 	},
+	"pawl.Client.RerunTicks": func(c *caller) {
+		c.failJob(c.other.Schedule("job", time.Hour))
+		c.must(c.locks.RerunTicks(c.ctx, c.temporary("job"), pawl.TickSelection{All: true}))
+	},
+	"pawl.Client.DismissTicks": func(c *caller) {
+		c.failJob(c.other.Schedule("job", time.Hour))
+		c.must(c.locks.DismissTicks(c.ctx, c.temporary("job"), pawl.TickSelection{All: true}))
+	},
 	"pawl.Client.DeleteJob": func(c *caller) {
 		c.failJob(c.other.Schedule("job", time.Hour))
 		c.must(c.locks.DeleteJob(c.ctx, c.temporary("job")))
