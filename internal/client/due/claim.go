@@ -23,7 +23,7 @@ type Claim struct {
 	Tick    time.Time
 	Rerun   int       // see Decision
 	Resumed bool      // an idle node takes over the tick's own run
-	Called  time.Time // when RunTick was called, or the command began to wait for its backend
+	Called  time.Time // when RunTick was called, the command began to wait for its backend, or a node's wait for a slot ended
 	Retried bool      // this is not the caller's first try
 
 	Inherited bool          // the node has waited for another holder, which has not recorded the tick
@@ -44,7 +44,8 @@ const (
 	// A node does not wait for the job's mutex if the next tick follows its own within this many round trips. Such ticks
 	// would join the queue faster than their nodes can skip them.
 	queueRoundTrips = 5
-	// Unless the backend has failed, a node of Run still runs a tick that is at most this many round trips old.
+	// Unless the backend has failed, a node of Run still runs a tick that is at most this many round trips old. A wait
+	// for a slot does not count, or the jobs whose turn comes just before the next tick would lose it again and again.
 	skipRoundTrips = 20
 	// A first try of RunTick counts as a wait if it takes longer than this. A new process has measured no round trip.
 	maxFirstTry = time.Second
@@ -134,7 +135,7 @@ func (r Rules) superseded(now time.Time, c Claim) bool {
 	deadline := r.Deadline(c.Tick)
 	switch r.Caller {
 	case history.ByRun:
-		old := now.Sub(c.Tick) > skipRoundTrips*c.RoundTrip
+		old := min(now.Sub(c.Tick), now.Sub(c.Called)) > skipRoundTrips*c.RoundTrip
 		waited := c.Retried || old && (c.Waited || c.Inherited || r.SkipMissed)
 		return waited && now.After(deadline)
 	case history.ByRunTick:

@@ -147,7 +147,7 @@ func TestLongRunsAndWaitsUseNoSlot(t *testing.T) {
 	})
 }
 
-// The client can serve about 110 ticks in a period.
+// The client can serve about 80 ticks in a period, so each job gets 7 to 10 runs.
 func TestEveryJobOfAnOverloadedClientGetsItsTurn(t *testing.T) {
 	for _, o := range []pawl.ScheduleOptions{{}, {SkipMissed: true}} {
 		withSite(t, func(s *site) {
@@ -166,7 +166,7 @@ func TestEveryJobOfAnOverloadedClientGetsItsTurn(t *testing.T) {
 
 			s.until(5 * time.Minute)
 			for i := range jobs {
-				if n := runs[i].Load(); n < 5 {
+				if n := runs[i].Load(); n < 6 {
 					t.Fatalf("%+v: job %d has had %d runs", o, i, n)
 				}
 			}
