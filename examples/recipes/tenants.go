@@ -142,7 +142,8 @@ func RemoveTenant(ctx context.Context, locks *pawl.Client, tenant string) error 
 		return err
 	}
 	unbilled := func(r pawl.JobRun) bool { return r.Outstanding || r.RerunRequested || !r.NextAttempt.IsZero() }
-	if job.Running != nil || slices.ContainsFunc(job.RerunnableTicks(), unbilled) {
+	isDue := job.Pause == nil && !job.Next.IsZero() && job.Next.Before(time.Now())
+	if isDue || job.Running != nil || slices.ContainsFunc(job.RerunnableTicks(), unbilled) {
 		return fmt.Errorf("%s has a tick to bill: list the tenant until that is done", job.Name)
 	}
 	return locks.DeleteJob(ctx, job.Name)

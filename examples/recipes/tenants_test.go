@@ -465,3 +465,16 @@ func TestTenantIsNotSwitchedOffDuringAnOperatorsPause(t *testing.T) {
 		a.wantBilled(nil)
 	})
 }
+
+// The nodes have stopped the job before that tick, so none has listed it.
+func TestTenantWithADueTickIsNotRemoved(t *testing.T) {
+	inFakeTime(t, acme, func(t *testing.T, a *invoicing) {
+		a.deploy()
+		a.until(47)
+		a.setTenants()
+		a.until(49)
+		if err := RemoveTenant(t.Context(), a.operator, "acme"); err == nil {
+			t.Error("the job was deleted although its tick is due and unbilled")
+		}
+	})
+}
