@@ -130,7 +130,7 @@ func (t *Turn) blocked(ctx context.Context, c *due.Claim) due.Decision {
 // would take it for an earlier run, and might skip the tick.
 func (t *Turn) rollBack(d due.Decision) {
 	if d.Record {
-		t.end(marked(t.record, skipMark))
+		t.end(marked(t.record, history.SkipMark))
 		return
 	}
 	if t.mutexLease == nil {
@@ -183,7 +183,7 @@ func (s *Schedule) claim(ctx context.Context, c *due.Claim) (*Turn, error) {
 
 	if c.Rerun > 0 {
 		if err == nil { // A tick that no node has seen needs a record, or it could still be run beside its rerun.
-			err = tick.end(byAbort, marked(record, skipMark))
+			err = tick.end(byAbort, marked(record, history.SkipMark))
 		}
 		if err == nil || errors.Is(err, driver.ErrDone) {
 			tick, err = s.once(jobname.OfClaim(s.name, c.Tick, c.Rerun)).acquire(ctx, modeTry)

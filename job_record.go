@@ -1,7 +1,6 @@
 package pawl
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -23,21 +22,12 @@ import (
 // tickResult is the result that is recorded for a tick, given the next one.
 func tickResult(next time.Time) []byte { return []byte(`"` + plan.Format(next) + `"`) }
 
-// A mark at the end of a record says what has become of its tick. It is white space, so the record is still the JSON of
-// a time. A record without one is that of a failure, or of an earlier release.
-const (
-	skipMark    = ' '  // it was not run
-	successMark = '\t' // its function has returned nil
-)
-
-func hasMark(record []byte, mark byte) bool { return bytes.HasSuffix(record, []byte{mark}) }
-
 // marked returns the record of a tick with a mark.
-func marked(record *storedResult, mark byte) *storedResult {
+func marked(record *storedResult, mark history.Mark) *storedResult {
 	if record.value == nil { // The tick is a mutex.
 		return record
 	}
-	return &storedResult{keep: record.keep, value: append(slices.Clone(record.value), mark)}
+	return &storedResult{keep: record.keep, value: append(slices.Clone(record.value), byte(mark))}
 }
 
 // recordOf decodes the result of tickResult. A stored tick may have none, and a mutex never has one.
@@ -105,7 +95,7 @@ func (t *Turn) recordTick(run *history.Run) error {
 		return t.recordErr
 	}
 	if run != nil && run.Outcome == history.Succeeded {
-		t.record = marked(t.record, successMark)
+		t.record = marked(t.record, history.SuccessMark)
 	}
 	err := t.tickLease.end(byAbort, t.record)
 	if driverkit.IsAny(err, ErrLost, ErrUnknown) && !errors.Is(err, ErrClosed) {

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pawl-lock/pawl/internal/client/due"
 	"github.com/pawl-lock/pawl/internal/client/history"
 	"github.com/pawl-lock/pawl/internal/client/jobname"
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
@@ -58,6 +59,7 @@ func (c *Client) RerunTicks(ctx context.Context, name string, s TickSelection) (
 
 // DismissTicks withdraws the requests for the selected ticks whose reruns have not started, and accepts the loss of those
 // that are outstanding. No node retries a dismissed tick. It stays in [Job.RerunnableTicks], and can be rerun by its time.
+// If its last run was interrupted, a call of [Schedule.RunTick] for that tick takes it over even so.
 //
 // DismissTicks also works during a pause, and stops no run. It returns what [Client.RerunTicks] does, and fails likewise.
 func (c *Client) DismissTicks(ctx context.Context, name string, s TickSelection) ([]JobRun, error) {
@@ -155,27 +157,60 @@ func (c *tickChange) read(ctx context.Context) (err error) {
 }
 
 func (c *tickChange) rerun(ctx context.Context) error {
-	extra, err := c.selectToRerun(ctx)
-	if err != nil {
+	if err := c.selectToRerun(ctx); err != nil {
 		return err
 	}
-	actions := &c.entries.Actions
-	if extra != nil {
-		if c.denied != nil { // No node looks for such a request unless it is notified.
-			return fmt.Errorf("this request needs the names that begin with %s: %w", jobname.Changes, c.denied)
-		}
-		actions.AddExtra(*extra)
-	}
+	c.isNews = len(c.ticks) > 0
 
 	for _, s := range c.ticks {
-		isExtra := c.Succeeded || s.Skip == history.BeforeJob || s.Outcome == history.Succeeded && s.IsRequested()
-		isUnderWay := !s.Rerunnable || c.All && s.AwaitsTakeover
-		if !isExtra && !isUnderWay {
-			actions.AddRequest(s)
+		var err error
+		switch {
+		case c.Succeeded && c.isRepeated(), s.Outcome == history.Succeeded && s.IsRequested():
+		case c.Succeeded, s.Skip == history.BeforeJob:
+			err = c.addExtra(ctx, s)
+		case s.Outcome == history.Running, c.All && s.AwaitsTakeover: // Its rerun has begun.
+		default:
+			c.entries.Actions.AddRequest(s)
 			c.setRequest(s.Tick, history.Request{Tick: s.Tick, Attempt: s.Attempt})
 		}
+		if err != nil {
+			return err
+		}
 	}
-	c.isNews = len(c.ticks) > 0
+	return nil
+}
+
+// addExtra requests a tick that the history does not show as rerunnable. Only the state and the record of its run show that
+// it was served, so the request must not outlast them. They last at least as long as those of the tick's first run.
+func (c *tickChange) addExtra(ctx context.Context, s history.Status) error {
+	var until time.Time
+	if keep := c.entries.History.LeastKeep(s.Tick); keep > 0 {
+		until = s.Tick.Add(keep)
+	}
+	record, err := c.store.result(ctx, jobname.OfClaim(c.store.name, s.Tick, 0))
+	if err == nil && record.Remaining >= 0 {
+		until = due.Earliest(until, c.now.Add(record.Remaining))
+	}
+
+	actions := &c.entries.Actions
+	earlier := actions.ExtraFor(s.Tick, c.now)
+	switch {
+	case err != nil && !errors.Is(err, ErrNotHeld):
+		return err
+	case !until.After(c.now):
+		return c.refuse("cannot be rerun: " + tooOld(s.Tick))
+	case earlier == nil && len(actions.Extra) >= history.MaxExtra:
+		return c.refuse(fmt.Sprintf("cannot be rerun: it has had %d such requests within its last %d ticks", history.MaxExtra,
+			history.RememberedTicks))
+	case c.denied != nil: // No node looks for such a request unless it is notified.
+		return fmt.Errorf("this request needs the names that begin with %s: %w", jobname.Changes, c.denied)
+	}
+
+	extra := history.ExtraRequest{Tick: s.Tick, Attempt: s.Attempt, Succeeded: c.Succeeded, At: c.now.UTC(), Until: until.UTC()}
+	if earlier != nil && earlier.Succeeded {
+		extra.Previous = earlier.Attempt
+	}
+	actions.AddExtra(extra)
 	return nil
 }
 

@@ -216,22 +216,24 @@ func (c *tickCall) try(ctx context.Context) (*Turn, error) {
 		return nil, err
 	}
 	if !plan.Has(c.schedule.plan, c.claim.Tick) {
-		return c.tryAgain(ctx, nil)
+		return c.tryAgain(ctx, nil, nil)
 	}
 	turn, err := c.schedule.admit(ctx, c.recorder, c.claim)
 	refusal, refused := err.(*TickError)
 	switch {
 	case ctx.Err() != nil:
 	case errors.Is(err, driver.ErrDone), refused && refusal.decision.Reason == due.TooOld:
-		return c.tryAgain(ctx, refusal)
+		done, _ := errors.AsType[*driver.DoneError](err)
+		return c.tryAgain(ctx, done, refusal)
 	case errors.Is(err, ErrHeld) && !refused:
 		return nil, c.explainHeld(ctx)
 	}
 	return turn, err
 }
 
-// tryAgain is try for a tick that was run or skipped. If tooOld is not nil, that is not certain.
-func (c *tickCall) tryAgain(ctx context.Context, tooOld *TickError) (*Turn, error) {
+// tryAgain is try for a tick that was run or skipped. done has its record, if that is known. If tooOld is not nil, it is
+// not certain that the tick had one.
+func (c *tickCall) tryAgain(ctx context.Context, done *driver.DoneError, tooOld *TickError) (*Turn, error) {
 	entries, err := c.schedule.readEntries(ctx)
 	if err != nil {
 		return nil, err
@@ -250,6 +252,8 @@ func (c *tickCall) tryAgain(ctx context.Context, tooOld *TickError) (*Turn, erro
 	case d.Action == due.Run:
 	case tooOld != nil && !last.HasBegun():
 		return nil, tooOld
+	case tick.Equal(entries.History.TickBeforeJob()) && done != nil && history.SkipMark.In(done.Value): // Its request was withdrawn.
+		return nil, c.schedule.tickError(tick, due.Skipped, &history.Run{Tick: tick, Outcome: history.Skipped}, entries.Pause)
 	default:
 		refusal := c.schedule.tickError(tick, cmp.Or(d.Reason, due.Failed), &last.Run, entries.Pause)
 		// A tick is recorded before its outcome is stored.

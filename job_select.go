@@ -19,13 +19,13 @@ const (
 	backfillAdvice = "To run earlier periods, see https://github.com/pawl-lock/pawl/blob/main/docs/elections-and-jobs.md#backfill-earlier-ticks"
 )
 
-func refuseRerun(format string, args ...any) error {
-	return &history.Refusal{Text: "cannot be rerun: " + fmt.Sprintf(format, args...)}
-}
-
-// needlessRerun is refuseRerun for a tick that has succeeded or is running.
-func needlessRerun(why string) error {
-	return &history.Refusal{Text: "cannot be rerun: " + why, Needless: true}
+// refuse returns the error for the selected ticks.
+func (c *tickChange) refuse(text string) error {
+	refusal := &history.Refusal{Text: text}
+	if len(c.ticks) > 0 {
+		refusal.Tick = c.ticks[0]
+	}
+	return refusal
 }
 
 // selectAll selects the ticks that f is true for, and that have the selected attempt.
@@ -40,93 +40,113 @@ func (c *tickChange) selectAll(f func(history.Status) bool) {
 
 func (c *tickChange) hasAttempt(attempt int) bool { return c.Attempt == nil || *c.Attempt == attempt }
 
-// selectToRerun sets c.ticks. It returns a request to add if the history does not show the tick as rerunnable.
-func (c *tickChange) selectToRerun(ctx context.Context) (*history.ExtraRequest, error) {
-	switch h := &c.entries.History; {
-	case c.entries.Pause.Active:
-		return nil, refuseRerun("it is paused, so resume it first")
-	case h.Caller == history.ByTry:
-		return nil, refuseRerun("another scheduler starts it, through a wrapper that cannot repeat a tick")
-	case c.All:
-		c.selectAll(func(s history.Status) bool { return s.Outstanding })
-		return nil, nil
+// selectToRerun sets c.ticks.
+func (c *tickChange) selectToRerun(ctx context.Context) error {
+	var err error
+	if c.All {
+		err = c.selectOutstanding(ctx)
+	} else {
+		c.ticks = make([]history.Status, 1)
+		c.ticks[0], err = c.findTick(ctx, c.Tick)
 	}
 
-	s, until, err := c.findTick(ctx)
-	if err != nil {
-		return nil, err
-	}
-	c.ticks = []history.Status{s}
-
-	// This rule keeps a tick that has succeeded from running again, except once on an explicit request.
-	earlier, tick := c.entries.Actions.ExtraFor(c.Tick, c.now), plan.Format(c.Tick)
-	hasSucceeded := s.Outcome == history.Succeeded
+	var why string
 	switch {
-	case c.Succeeded && earlier != nil && earlier.Succeeded && c.hasAttempt(earlier.Attempt):
-		return nil, nil
-	case !c.Succeeded && hasSucceeded && !s.Rerunnable && s.Attempt == 0:
-		return nil, needlessRerun("a node has run the tick " + tick + ", but could not report that. " + repeatAdvice)
-	case !c.Succeeded && hasSucceeded && !s.Rerunnable:
-		return nil, needlessRerun("the tick " + tick + " has succeeded. " + repeatAdvice)
-	case !c.Succeeded && s.Outcome == history.Running && s.Requested && c.Attempt == nil:
-		return nil, nil
-	case !c.Succeeded && s.Outcome == history.Running:
-		return nil, needlessRerun(c.whyNot(s))
-	case !hasSucceeded && !s.Rerunnable:
-		return nil, refuseRerun("%s", c.whyNot(s))
-	case c.Succeeded && !hasSucceeded:
-		return nil, refuseRerun("the tick %s has not succeeded, so rerun it without --succeeded or TickSelection.Succeeded", tick)
-	case !c.hasAttempt(s.Attempt):
-		return nil, refuseRerun("%s", c.otherAttempt(s))
-	case until.IsZero():
-		return nil, nil
-	case !until.After(c.now):
-		return nil, refuseRerun("%s", tooOld(c.Tick))
-	case earlier == nil && len(c.entries.Actions.Extra) >= history.MaxExtra:
-		return nil, refuseRerun("it has had %d such requests within its last %d ticks", history.MaxExtra, history.RememberedTicks)
+	case err != nil:
+		return err
+	case c.entries.Pause.Active:
+		why = "it is paused, so resume it first"
+	case c.entries.History.Caller == history.ByTry:
+		why = "another scheduler starts it, through a wrapper that cannot repeat a tick"
+	case c.Succeeded:
+		why = c.whyNoRepeat(c.ticks[0])
+	case !c.All:
+		why = c.whyNoRerun(c.ticks[0])
 	}
-
-	extra := &history.ExtraRequest{Tick: c.Tick, Attempt: s.Attempt, Succeeded: hasSucceeded, At: c.now.UTC(), Until: until.UTC()}
-	if earlier != nil && earlier.Succeeded {
-		extra.Previous = earlier.Attempt
+	if why != "" {
+		return c.refuse("cannot be rerun: " + why)
 	}
-	return extra, nil
+	return nil
 }
 
-// findTick returns the status of c.Tick, corrected by its record. If a request for it would be an extra one, until says when
-// the job forgets that tick. A run that only the record shows counts as succeeded.
-func (c *tickChange) findTick(ctx context.Context) (s history.Status, until time.Time, err error) {
-	h := &c.entries.History
-	s, until = c.entries.Status(c.Tick, c.now), c.Tick.Add(h.Keep(nil, c.Tick))
+// selectOutstanding leaves out the ticks that only seem skipped.
+func (c *tickChange) selectOutstanding(ctx context.Context) error {
+	c.selectAll(func(s history.Status) bool { return s.Outstanding })
+	for i, s := range slices.Backward(c.ticks) {
+		found, err := c.findTick(ctx, s.Tick)
+		if err != nil {
+			return err
+		}
+		if found.Outcome == history.Succeeded {
+			c.ticks = slices.Delete(c.ticks, i, i+1)
+		}
+	}
+	return nil
+}
+
+// whyNoRerun returns "" if a request without Succeeded applies to s. This rule keeps a tick that has succeeded from running
+// again.
+func (c *tickChange) whyNoRerun(s history.Status) string {
+	switch tick := plan.Format(s.Tick); {
+	case !s.Rerunnable && s.Outcome == history.Succeeded && s.Skip != "":
+		return "a node has run the tick " + tick + ", but could not report that. " + repeatAdvice
+	case !s.Rerunnable && s.Outcome == history.Succeeded:
+		return "the tick " + tick + " has succeeded. " + repeatAdvice
+	case !s.Rerunnable:
+		return c.whyNot(s)
+	case !c.hasAttempt(s.Attempt):
+		return c.otherAttempt(s)
+	}
+	return ""
+}
+
+// whyNoRepeat returns "" if a request with Succeeded applies to s.
+func (c *tickChange) whyNoRepeat(s history.Status) string {
+	switch {
+	case c.isRepeated():
+	case s.Outcome != history.Succeeded && s.Rerunnable:
+		return "the tick " + plan.Format(s.Tick) + " has not succeeded, so rerun it without --succeeded or TickSelection.Succeeded"
+	case s.Outcome != history.Succeeded:
+		return c.whyNot(s)
+	case !c.hasAttempt(s.Attempt):
+		return c.otherAttempt(s)
+	}
+	return ""
+}
+
+// isRepeated reports whether the selected repeat was requested before. This rule lets a repeat happen only once.
+func (c *tickChange) isRepeated() bool {
+	earlier := c.entries.Actions.ExtraFor(c.Tick, c.now)
+	return earlier != nil && earlier.Succeeded && c.hasAttempt(earlier.Attempt)
+}
+
+// findTick returns the status of tick, corrected by its record. A run that only the record shows counts as succeeded.
+func (c *tickChange) findTick(ctx context.Context, tick time.Time) (history.Status, error) {
+	h, s := &c.entries.History, c.entries.Status(tick, c.now)
 	presumedSkipped := s.Skip == history.Missed || s.Skip == history.Edited
-	switch {
-	case s.Outcome == history.Succeeded && (c.Succeeded || !s.Rerunnable):
-		return s, until, nil
-	case s.HasBegun(), s.Rerunnable && (!presumedSkipped || s.IsRequested()):
-		return s, time.Time{}, nil
+	if s.HasBegun() || s.Rerunnable && (!presumedSkipped || s.IsRequested()) {
+		return s, nil
 	}
 
-	record, err := c.store.result(ctx, jobname.OfClaim(c.store.name, c.Tick, 0))
-	switch {
-	case errors.Is(err, ErrNotHeld) && c.Tick.Equal(h.TickBeforeJob()):
+	record, err := c.store.result(ctx, jobname.OfClaim(c.store.name, tick, 0))
+	if history.SkipMark.In(record.Value) { // Its first attempt would have been a rerun.
+		record, err = c.store.result(ctx, jobname.OfClaim(c.store.name, tick, 1))
+	}
+	switch wasNotRun := errors.Is(err, ErrNotHeld); {
+	case wasNotRun && tick.Equal(h.TickBeforeJob()):
 		s.Outcome, s.Skip, s.Rerunnable = history.Skipped, history.BeforeJob, true
-		return s, until, nil
-	case errors.Is(err, ErrNotHeld), err == nil && hasMark(record.Value, skipMark):
-		return s, time.Time{}, nil
+		return s, nil
+	case wasNotRun:
+		return s, nil
 	case err != nil:
-		return s, until, err
-	case !c.Succeeded && !hasMark(record.Value, successMark) && h.States.MayHaveDropped(c.Tick): // It may have failed.
-		return s, time.Time{}, nil
+		return s, err
+	case !c.Succeeded && !s.Rerunnable && !history.SuccessMark.In(record.Value) && h.MayHaveDropped(tick): // It may have failed.
+		return s, nil
 	}
 
-	if expires := c.now.Add(record.Remaining); record.Remaining >= 0 && expires.Before(until) {
-		until = expires
-	}
-	if !s.Rerunnable {
-		s.Attempt, err = c.store.recordedAttempts(ctx, c.Tick)
-	}
-	s.Outcome, s.Skip, s.Rerunnable = history.Succeeded, "", false
-	return s, until, err
+	s.Attempt, err = c.store.recordedAttempts(ctx, tick)
+	s.Outcome, s.Rerunnable, s.Outstanding = history.Succeeded, false, false
+	return s, err
 }
 
 // recordedAttempts returns how many attempts of a tick the records show, for a history that does not know them.
@@ -149,20 +169,20 @@ func (c *tickChange) selectToDismiss(ctx context.Context) error {
 		return nil
 	}
 
-	const refused = "has nothing to dismiss: "
-	switch s := c.entries.Status(c.Tick, c.now); {
-	case !applies(s) && !s.Dismissed:
-		found, _, err := c.findTick(ctx)
-		if err != nil {
-			return err
-		}
-		return &history.Refusal{Text: refused + c.whyNot(found), Needless: found.Outcome == history.Succeeded || found.Rerunnable}
-	case !c.hasAttempt(s.Attempt):
-		return &history.Refusal{Text: refused + c.otherAttempt(s)}
-	default:
-		c.ticks = []history.Status{s}
-		return nil
+	s, err := c.findTick(ctx, c.Tick)
+	if listed := c.entries.Status(c.Tick, c.now); applies(listed) || listed.Dismissed {
+		s = listed // Also one that only seems skipped can be dismissed.
 	}
+	c.ticks = []history.Status{s}
+	switch {
+	case err != nil:
+		return err
+	case !applies(s) && !s.Dismissed:
+		return c.refuse("has nothing to dismiss: " + c.whyNot(s))
+	case !c.hasAttempt(s.Attempt):
+		return c.refuse("has nothing to dismiss: " + c.otherAttempt(s))
+	}
+	return nil
 }
 
 func (c *tickChange) otherAttempt(s history.Status) string {
@@ -188,7 +208,7 @@ func (c *tickChange) whyNot(s history.Status) string {
 		return fmt.Sprintf("no node has started or skipped a tick since %s, so start one first", plan.Format(h.Pending))
 	case s.Tick.Before(h.FirstTick()):
 		return fmt.Sprintf("its history begins at %s, after %s. %s", plan.Format(h.FirstTick()), plan.Format(s.Tick), backfillAdvice)
-	case h.States.MayHaveDropped(s.Tick):
+	case h.MayHaveDropped(s.Tick):
 		return tick + " is too old: the job's history has had no room for it"
 	case s.Outcome != history.Unknown, c.now.Sub(s.Tick) >= h.Keep(nil, s.Tick):
 		return tooOld(s.Tick)

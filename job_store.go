@@ -187,9 +187,9 @@ func (s jobStore) applyRecords(ctx context.Context, h *history.History) {
 	for _, run := range h.Unexplained() {
 		record, err := s.result(ctx, jobname.OfClaim(s.name, run.Tick, run.Rerun))
 		switch {
-		case err != nil, hasMark(record.Value, skipMark):
+		case err != nil, history.SkipMark.In(record.Value):
 			continue
-		case hasMark(record.Value, successMark):
+		case history.SuccessMark.In(record.Value):
 			run.Final, run.Outcome, run.Error = true, history.Succeeded, ""
 		default:
 			run.Final, run.Error = true, "the run has ended, but its node could not store the outcome"

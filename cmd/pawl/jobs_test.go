@@ -112,7 +112,8 @@ func TestJobActions(t *testing.T) {
 	s.prints("job report", 0, `^state: +paused\n  by: +.+@.+\n  since: .+\n  reason: +upgrade$`)
 	s.prints("jobs", 0, `^report +paused `)
 	s.prints("job --rerun report", 1, `paused`)
-	s.prints("job --resume report", 0)
+	s.prints("job --resume --reason other report", 1, `paused for another reason: upgrade`)
+	s.prints("job --resume --reason upgrade report", 0)
 
 	s.prints("job --rerun --attempt 2 report", 1, `attempt`)
 	for range 2 {

@@ -75,6 +75,23 @@ func (h *History) Keep(p plan.Plan, tick time.Time) time.Duration {
 	return keep
 }
 
+// LeastKeep is at most the Keep that a node with the plan stores for tick. Without a plan, Keep may well be longer. It
+// returns 0 if h does not know.
+func (h *History) LeastKeep(tick time.Time) (keep time.Duration) {
+	switch {
+	case h.Before != nil && h.Before.Tick.Equal(tick):
+		return h.Before.Keep
+	case tick.Equal(h.TickBeforeJob()):
+		return Keep(h.pendingTicks(), h.Caller, h.Jitter, tick)
+	}
+	for _, l := range h.Records {
+		if l.Has(tick) {
+			keep = max(keep, l.Keep)
+		}
+	}
+	return keep
+}
+
 // stride is a plan whose next tick follows any time by the same duration. If that is 0, it has ended.
 type stride time.Duration
 

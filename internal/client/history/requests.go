@@ -157,8 +157,8 @@ func (a *Actions) Prune(h *History, now time.Time) {
 
 // Refusal says why an action does not apply to a tick.
 type Refusal struct {
-	Text     string // follows the name of the job
-	Needless bool   // the tick is already as the action would leave it
+	Text string // follows the name of the job
+	Tick Status // the first that the action has selected, if any
 }
 
 func (r *Refusal) Error() string { return r.Text }

@@ -10,8 +10,11 @@ import (
 
 // This file remembers how ticks have ended, for longer than the list of runs does.
 
-// maxStates bounds the size of a history. A job that runs every minute remembers 90 ticks.
-const maxStates = 100
+// MaxOutstanding and maxStates bound the size of a history. A job that runs every minute remembers 90 ticks.
+const (
+	MaxOutstanding = 100
+	maxStates      = 100
+)
 
 // State is the last outcome of a tick. A tick that has succeeded in its first attempt has none.
 type State struct {
@@ -56,9 +59,8 @@ func (all States) with(s State) States {
 	return slices.Insert(all, i, s)
 }
 
-// Remember adds the outcomes of the listed runs to the states, and drops those that are too old. If room is short, it keeps
-// the last RememberedTicks, and of the others first the outstanding ones. A writer calls it after
-// its changes, and a reader after it has read h. p is the plan, or nil if the caller has none.
+// Remember adds the outcomes of the listed runs to the states, and drops those that are too old or have no room. A writer
+// calls it after its changes, and a reader after it has read h. p is the plan, or nil if the caller has none.
 func (h *History) Remember(p plan.Plan, now time.Time) {
 	if h.States == nil {
 		h.States = States{}
@@ -85,11 +87,7 @@ func (h *History) Remember(p plan.Plan, now time.Time) {
 		wrongClock := isFarAhead(s.Tick, now) && s.Outcome != string(Edited)
 		return wrongClock || now.Sub(s.Tick) >= s.Keep && !h.keeps(s)
 	})
-	for len(h.States) > maxStates || len(h.States.series()) > maxSeries {
-		older := h.States[:len(h.States)-RememberedTicks]
-		i := max(slices.IndexFunc(older, func(s State) bool { return !h.keeps(s) }), 0)
-		h.States = slices.Delete(h.States, i, i+1)
-	}
+	h.trimStates()
 	if s := h.Before; s != nil && (now.Sub(s.Tick) >= s.Keep || h.knows(s.Tick)) {
 		h.Before = nil
 	}
@@ -101,9 +99,63 @@ func (h *History) keeps(s State) bool {
 	return s.Outcome != Succeeded && !isChosen && !s.Settled && h.Caller != ByTry
 }
 
+// splitStates returns the states that h keeps, and the others.
+func (h *History) splitStates() (kept, others States) {
+	for _, s := range h.States {
+		if h.keeps(s) {
+			kept = append(kept, s)
+		} else {
+			others = append(others, s)
+		}
+	}
+	return kept, others
+}
+
+// trimStates drops the oldest states that have no room. An outstanding tick gives way only to later outstanding ones.
+func (h *History) trimStates() {
+	kept, others := h.splitStates()
+	kept = kept[max(len(kept)-MaxOutstanding, 0):]
+	for len(others) > RememberedTicks && (len(kept)+len(others) > maxStates || len(others.series()) > maxSeries) {
+		others = others[1:]
+	}
+	if len(kept)+len(others) < len(h.States) {
+		h.States = slices.Concat(kept, others)
+		slices.SortFunc(h.States, func(a, b State) int { return a.compare(b.Tick) })
+	}
+}
+
 // MayHaveDropped reports whether the state of tick may have made room for later ones.
-func (all States) MayHaveDropped(tick time.Time) bool {
-	return (len(all) >= maxStates || len(all.series()) >= maxSeries) && tick.Before(all[len(all)-RememberedTicks].Tick)
+func (h *History) MayHaveDropped(tick time.Time) bool {
+	kept, others := h.splitStates()
+	isFull := len(others) >= RememberedTicks && (len(h.States) >= maxStates || len(others.series()) >= maxSeries)
+	return len(kept) >= MaxOutstanding && tick.Before(kept[0].Tick) || isFull && tick.Before(others[0].Tick)
+}
+
+// IsFull reports whether a further outstanding tick would take the room of another.
+func (h *History) IsFull() bool {
+	kept, _ := h.splitStates()
+	return len(kept) >= MaxOutstanding
+}
+
+// DropDismissed drops the oldest dismissed ticks until h is no longer full.
+func (h *History) DropDismissed(a *Actions) {
+	isDismissed := func(s State) bool {
+		return slices.ContainsFunc(a.Dismissed, func(r Request) bool { return r.Names(Status{Run: s.run()}) })
+	}
+	for i := slices.IndexFunc(h.States, isDismissed); i >= 0 && h.IsFull(); i = slices.IndexFunc(h.States, isDismissed) {
+		h.States = slices.Delete(h.States, i, i+1)
+	}
+}
+
+// NewSkips returns the states of the ticks that a writer has just found to be skipped, without knowing that anybody chose
+// that. The writer may correct them.
+func (h *History) NewSkips() (skips []*State) {
+	for i, s := range h.States {
+		if s.Keep == 0 && s.Attempt == 0 && h.keeps(s) {
+			skips = append(skips, &h.States[i])
+		}
+	}
+	return skips
 }
 
 // SettleSkips notes whether the writer has the option SkipMissed. It applies to the ticks that it has just stored as

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/internal/client/history"
 )
 
 // An idle node finds a request within 10 s. A rerun is late if none has started it in three times as long.
@@ -39,6 +40,9 @@ func (j *Job) DescribeOutstanding(format func(time.Time) string) string {
 	oldest := format(ticks[len(ticks)-1].Tick)
 	if len(ticks) == 1 {
 		return "1 tick, " + oldest
+	}
+	if len(ticks) >= history.MaxOutstanding {
+		oldest += "; the job has no room for earlier ones"
 	}
 	return fmt.Sprint(len(ticks), " ticks, the oldest ", oldest)
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/internal/client/history"
 	"github.com/pawl-lock/pawl/internal/client/plan"
 	"github.com/pawl-lock/pawl/internal/command/watch"
 )
@@ -194,7 +195,7 @@ func TestFailedTickWithoutRoomInTheHistoryIsTooOld(t *testing.T) {
 		random := rand.New(rand.NewPCG(1, 2))
 		var failed []time.Time
 		f.startOn(plan.Every(10*time.Second), func(ctx context.Context, _ *jobNode) error {
-			if random.IntN(4) > 0 {
+			if random.IntN(2) > 0 {
 				return nil
 			}
 			failed = append(failed, pawl.Tick(ctx))
@@ -208,7 +209,7 @@ func TestFailedTickWithoutRoomInTheHistoryIsTooOld(t *testing.T) {
 			if err := f.observer.RerunJob(t.Context(), "job", tick, 1); err != nil {
 				tooOld++
 				wantText(t, err, "too old")
-				want(t, "it is one of the last 30", i >= len(failed)-30, false)
+				want(t, "it is one of the last 100", i >= len(failed)-history.MaxOutstanding, false)
 			}
 		}
 		if tooOld == 0 {

@@ -125,6 +125,13 @@ func TestSuccessThatIsRecordedLateIsNotOutstanding(t *testing.T) {
 			wantIs(s.T, err, nil)
 			want(s.T, "the ticks to rerun", len(requested)+len(job.OutstandingTicks()), 0)
 		}
+
+		// The node of that run never reports it, and the record expires.
+		first.setFault("", failWith(errBroken))
+		s.until(40 * time.Hour)
+		for job := range s.operator.Jobs(s.ctx, "job") {
+			want(s.T, "the outstanding ticks", len(job.OutstandingTicks()), 0)
+		}
 	})
 }
 

@@ -225,6 +225,7 @@ func TestSucceededTickIsRepeatedOnce(t *testing.T) {
 
 			want(t, "the request", f.repeat(hour), requested)
 			want(t, "the repeated request", f.repeat(hour), requested)
+			want(t, "a plain request", f.act(f.observer.RerunTicks, pawl.TickSelection{Tick: f.at(hour)}), requested)
 			want(t, "the rerunnable ticks", f.describe(f.rerunnable()), requested)
 			f.wantOutstanding("")
 			f.until("14h10m11s")

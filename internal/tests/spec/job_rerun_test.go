@@ -343,14 +343,14 @@ func TestUnreportedRunIsNotRerunAsSkipped(t *testing.T) {
 		n.shutDown()
 		f.startOn(nil, succeed)
 		f.until("121m")
-		wantText(t, f.rerun(1, 0), "could not report", "--succeeded")
+		wantText(t, f.rerun(1, 0), "has succeeded", "--succeeded")
 		f.repeat(1)
 		f.until("122m")
 		f.wantSuccess(1)
 		f.wantRerunnable("")
 		f.repeat(1)
 		f.until("123m")
-		want(t, "the last attempt", f.job().Last.Attempt, 1)
+		want(t, "the last attempt", f.job().Last.Attempt, 2)
 	})
 }
 

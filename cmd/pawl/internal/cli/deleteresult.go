@@ -132,7 +132,7 @@ func proposeDeletion(t target, i pawl.Info, code int) *failure {
 		return &failure{code: code, text: fmt.Sprintf("%q is %s", i.Name, describeJobResult(kind))}
 	case kind == jobname.Claim:
 		what = "the record of a schedule's tick"
-		purpose = "'pawl job --rerun' repeats a tick. If no job can rerun this one, and you want to delete its record"
+		purpose = "To run it again, use 'pawl job --rerun --tick TIME', and add --succeeded if it has. Only if its job cannot rerun ticks"
 		flags += " --tick"
 	}
 

@@ -71,9 +71,6 @@ func (o *jobFlags) check(c *cobra.Command, g *globals, name string) error {
 	if name == "" {
 		return usage("the job's NAME is empty (is a variable unset?)")
 	}
-	if !o.pause && c.Flags().Changed("reason") {
-		return usage("--reason applies only to --pause")
-	}
 	if err := o.parse(c.Flags()); err != nil {
 		return err
 	}

@@ -44,6 +44,9 @@ func operatorName() string {
 }
 
 func (a jobAction) resumeJob(ctx context.Context) error {
+	if p := a.job.Pause; p != nil && a.reason != "" && a.reason != p.Reason {
+		return &failure{code: exitConflict, text: fmt.Sprintf("the job %q is paused for another reason: %s", a.job.Name, p.Reason)}
+	}
 	err := a.apply(ctx, a.locks, &jobChange{job: &a.job})
 	if errors.Is(err, pawl.ErrNotHeld) || a.dryRun && a.job.Pause == nil {
 		return &failure{code: exitConflict, text: fmt.Sprintf("the job %q is not paused in %s", a.job.Name, a.r)}
@@ -104,7 +107,7 @@ func (a jobAction) rerunOrDismiss(c *cobra.Command) error {
 	if !a.wait || a.dryRun {
 		return nil
 	}
-	return awaitReruns(c.Context(), c.OutOrStdout(), a.g, a.locks, a.r.target, changes)
+	return a.awaitReruns(c.Context(), c.OutOrStdout(), a.g, a.locks, a.r.target, changes)
 }
 
 // refusalText returns the reason in an error for which isRefusal is true.
@@ -133,7 +136,7 @@ func (a jobAction) latestNotRerunnable() error {
 	}
 
 	f := &failure{code: exitConflict, text: fmt.Sprintf("job %q cannot be rerun: %s", j.Name, why)}
-	if n := len(j.OutstandingTicks()); n > 0 {
+	if n := j.Outstanding; n > 0 {
 		f.hint = fmt.Sprintf("Outstanding ticks that this leaves alone: %d. To rerun them, run%s:\n  pawl job %s --rerun --all %s",
 			n, passwordNote(a.r.target), a.r.target.flags(), nameOperand(j.Name))
 	}

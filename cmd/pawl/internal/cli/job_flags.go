@@ -37,7 +37,7 @@ func (o *actionFlags) add(c *cobra.Command, others ...string) {
 	f.IntVar(&o.attemptFlag, "attempt", 0, "only the ticks whose last attempt is `N`; rerun them without asking")
 	f.BoolVar(&o.wait, "wait", false, "wait for the reruns, and exit with 2 unless all succeed")
 	f.BoolVar(&o.pause, "pause", false, "skip all ticks until --resume")
-	f.StringVar(&o.reason, "reason", "", "the reason for the pause; this `TEXT` is shown with your name")
+	f.StringVar(&o.reason, "reason", "", "the reason for the pause, a `TEXT` that is shown with your name;\n--resume then ends only a pause with that reason")
 	f.BoolVar(&o.resume, "resume", false, "end a pause")
 	f.BoolVar(&o.dryRun, "dry-run", false, "print what would be done, and change nothing")
 
@@ -59,6 +59,10 @@ func (o *actionFlags) parse(f *pflag.FlagSet) error {
 	switch {
 	case o.pause && o.reason == "":
 		return usage("--pause needs --reason TEXT, which tells others why the job does not run")
+	case f.Changed("reason") && !o.pause && !o.resume:
+		return usage("--reason applies only to --pause and --resume")
+	case f.Changed("reason") && o.reason == "":
+		return usage("--reason is empty (is a variable unset?)")
 	case len(o.reason) > history.MaxText:
 		return usage("--reason has %d bytes: at most %d", len(o.reason), history.MaxText)
 	case !o.changesTicks() && (hasTick || o.all || o.attempt != nil):

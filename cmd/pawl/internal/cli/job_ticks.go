@@ -31,8 +31,7 @@ func (o *actionFlags) selectTicks(j *watch.Job) (pawl.TickSelection, bool) {
 	s := pawl.TickSelection{Tick: o.tick, All: o.all, Attempt: o.attempt, Succeeded: o.succeeded}
 	switch {
 	case o.all:
-		isRequested := func(r pawl.JobRun) bool { return r.RerunRequested }
-		return s, len(j.OutstandingTicks()) > 0 || o.dismiss && slices.ContainsFunc(j.RerunnableTicks(), isRequested)
+		return s, j.Outstanding > 0 || o.dismiss && len(j.Requested) > 0
 	case !o.tick.IsZero():
 	case j.Rerunnable != nil && j.Rerunnable.SkipReason != pawl.SkippedPaused:
 		s.Tick = j.Rerunnable.Tick
@@ -48,8 +47,11 @@ func (o *actionFlags) preview(ctx context.Context, locks *pawl.Client, c *jobCha
 	s := c.selection
 	s.DryRun = true
 	c.ticks, err = o.changeTicks(ctx, locks, c.job.Name, s)
-	if err == nil && !s.All && !s.Succeeded {
+	switch tick := refusedTick(err); {
+	case err == nil && !s.All && !s.Succeeded:
 		c.selection.Attempt = new(c.ticks[0].Attempt)
+	case o.wait && o.isNeedless(err) && tick.Outcome == history.Running:
+		c.ticks, err = []pawl.JobRun{{Tick: tick.Tick, Attempt: tick.Attempt, Outcome: pawl.OutcomeRunning}}, nil
 	}
 	return err
 }
@@ -65,7 +67,7 @@ func (o *actionFlags) apply(ctx context.Context, locks *pawl.Client, c *jobChang
 		var ticks []pawl.JobRun
 		if ticks, err = o.changeTicks(ctx, locks, c.job.Name, c.selection); err == nil {
 			c.ticks = ticks
-		} else if o.rerun && isNeedless(err) { // A node has served an earlier request since the preview.
+		} else if o.rerun && o.isNeedless(err) { // A node has served an earlier request since the preview.
 			err = nil
 		}
 	}
@@ -88,10 +90,28 @@ func isRefusal(err error) bool {
 	return errors.Is(err, pawl.ErrInvalid) || errors.Is(err, pawl.ErrNotHeld)
 }
 
-// isNeedless reports whether an action was refused because the tick is already as it would leave it.
-func isNeedless(err error) bool {
-	refusal, ok := errors.AsType[*history.Refusal](err)
-	return ok && refusal.Needless
+// refusedTick returns the tick for which an action was refused, or the zero status.
+func refusedTick(err error) history.Status {
+	if refusal, ok := errors.AsType[*history.Refusal](err); ok {
+		return refusal.Tick
+	}
+	return history.Status{}
+}
+
+// isNeedless reports whether the action was refused for a tick that is already as it would leave it.
+func (o *actionFlags) isNeedless(err error) bool {
+	tick := refusedTick(err)
+	if o.dismiss {
+		return tick.Outcome == history.Succeeded || tick.Rerunnable && !tick.Outstanding
+	}
+	return !o.succeeded && !o.all && (tick.Outcome == history.Succeeded || tick.Outcome == history.Running)
+}
+
+// isUnrepaired reports whether a rerun was refused for a tick that needs it.
+func (o *actionFlags) isUnrepaired(err error) bool {
+	tick := refusedTick(err)
+	isSelected := o.attempt == nil || *o.attempt == tick.Attempt
+	return isSelected && (tick.Outstanding || o.succeeded && tick.Outcome == history.Succeeded)
 }
 
 // overlaps returns the ticks whose new requests may make a rerun overlap an earlier run, and the first reason.
@@ -121,7 +141,7 @@ func (o *actionFlags) describeTick(c *jobChange, r pawl.JobRun) string {
 	case needsNode(r):
 		return o.did("requested a rerun of ", "would request a rerun of ") + tick + ": " + c.job.RerunTiming(r)
 	case r.Outcome == pawl.OutcomeRunning || o.all:
-		return "the rerun of " + tick + " has begun"
+		return "a run of " + tick + " has begun"
 	case r.Outcome == pawl.OutcomeSucceeded:
 		return fmt.Sprintf("%s was repeated already. To run it once more, add --attempt %d", tick, r.Attempt)
 	}
@@ -159,10 +179,14 @@ func (o *actionFlags) noteRemaining(g *globals, t target, jobs []watch.Job, chan
 	if !o.rerun || !o.tick.IsZero() {
 		return
 	}
-	if paused > 0 {
+	if paused > 0 && !o.all { // Otherwise their jobs have refused.
 		g.log.note("outstanding ticks that cannot be rerun, because their jobs are paused: %d", paused)
 	}
-	if alone > 0 && !g.log.quiet {
+	switch {
+	case alone == 0, g.log.quiet:
+	case o.all && o.attempt == nil:
+		g.log.note("outstanding ticks that this leaves alone, because a node may have run them: %d. Name them with --tick", alone)
+	default:
 		g.log.print(slog.LevelWarn, fmt.Sprintf("outstanding ticks that this leaves alone: %d. To rerun them, run%s:", alone, passwordNote(t)),
 			strings.TrimRight(fmt.Sprintf("  pawl %s %s --rerun --all %s", command, t.flags(), operand), " "))
 	}

@@ -11,6 +11,8 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
+	"github.com/pawl-lock/pawl/internal/client/history"
+	"github.com/pawl-lock/pawl/internal/client/jobname"
 	"github.com/pawl-lock/pawl/internal/command/watch"
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/drivers/forwrite"
@@ -37,17 +39,22 @@ type rerunWait struct {
 }
 
 // awaitReruns blocks until the reruns of changes have ended, and prints those that have not succeeded.
-func awaitReruns(ctx context.Context, out io.Writer, g *globals, locks *pawl.Client, t target, changes []jobChange) error {
-	pending := slices.DeleteFunc(slices.Clone(changes), func(c jobChange) bool { return !c.applied })
-	total := 0
-	for _, c := range pending {
-		total += len(c.ticks)
+func (o *actionFlags) awaitReruns(ctx context.Context, out io.Writer, g *globals, locks *pawl.Client, t target, changes []jobChange) error {
+	w, total := &rerunWait{locks: locks}, 0
+	var pending []jobChange
+	for _, c := range changes {
+		if c.applied {
+			pending = append(pending, c)
+			total += len(c.ticks)
+		} else if o.isUnrepaired(c.err) {
+			w.count(c.job.Name, refusedTick(c.err).Tick, refusalText(c.err))
+			total++
+		}
 	}
 	if total == 0 {
 		return nil
 	}
 
-	w := &rerunWait{locks: locks}
 	hide := g.showStatus(func() string {
 		w.mu.Lock()
 		defer w.mu.Unlock()
@@ -143,24 +150,35 @@ func (w *rerunWait) outcome(ctx context.Context, j *watch.Job, requested pawl.Jo
 		return true, withdrawn, nil
 	case isRerunnable:
 		return true, fmt.Sprintf("attempt %d: %s", last.Attempt, cmp.Or(last.Error, last.Outcome)), nil
-	case requested.Outstanding: // It was on the list until it succeeded.
+	case requested.Outcome == pawl.OutcomeSucceeded && !needsNode(requested): // an earlier repeat
 		return true, "", nil
 	}
 
-	// Any other tick also leaves the list when its request ends without a run.
-	isRerun := func(r pawl.JobRun) bool {
-		isNew := r.Attempt > requested.Attempt || !needsNode(requested)
-		return r.Tick.Equal(requested.Tick) && r.Outcome == pawl.OutcomeSucceeded && isNew
+	// A tick also leaves the list when a repeat is withdrawn, or when the job forgets it.
+	attempt := requested.Attempt
+	if needsNode(requested) {
+		attempt++
 	}
-	if slices.ContainsFunc(j.Recent(), isRerun) {
-		return true, "", nil
-	}
-	found, err := w.locks.RerunTicks(ctx, j.Name, pawl.TickSelection{Tick: requested.Tick, Succeeded: true, DryRun: true})
-	switch {
-	case slices.ContainsFunc(found, isRerun):
-		return true, "", nil
-	case err != nil && !isRefusal(err):
-		return false, "", err
+	switch succeeded, err := w.hasSucceeded(ctx, j, requested.Tick, attempt); {
+	case err != nil, succeeded:
+		return succeeded, "", err
+	case requested.Outstanding:
+		return true, "its job has forgotten the tick, and shows no success", nil
 	}
 	return true, withdrawn, nil
+}
+
+// hasSucceeded reports whether the history or the records show a success of tick, in the given attempt or a later one.
+func (w *rerunWait) hasSucceeded(ctx context.Context, j *watch.Job, tick time.Time, attempt int) (bool, error) {
+	for _, r := range j.Recent() {
+		if r.Tick.Equal(tick) && r.Attempt >= attempt && r.Outcome == pawl.OutcomeSucceeded {
+			return true, nil
+		}
+	}
+	for ; ; attempt++ {
+		info, err := w.locks.Inspect(ctx, jobname.OfClaim(j.Name, tick, attempt))
+		if err != nil || info.Result == nil || history.SuccessMark.In(info.Result.Value) {
+			return err == nil && info.Result != nil, err
+		}
+	}
 }

@@ -30,13 +30,13 @@ func newJobs(g *globals) *cobra.Command {
 of a Go program, or a 'pawl run --schedule'. 'pawl job NAME' shows the details.
 
 --rerun, --dismiss, --pause and --resume apply to all those jobs, as in 'pawl
-job', and print a line for each change. --rerun leaves out the paused jobs, and
-without --all the runs that a node is going to take over or retry. --pause keeps
-the reason of an earlier pause, and --resume with --reason ends only the pauses
-that have that reason.
+job', and print a line for each change. --rerun leaves out the paused jobs. It
+also leaves out the runs that a node is going to take over or retry, except with
+--all, or with --tick and --wait. --pause keeps the reason of an earlier pause.
 
 They can be repeated after an error or an interruption. Exit code 1: no job
-begins with PREFIX, or --tick applies to none.`,
+begins with PREFIX, or all that --tick or --all selects have refused. --wait also
+exits with 2 if a job has refused a tick that needs its rerun.`,
 		Example: `  pawl jobs --needs-attention
   pawl jobs --rerun --all --wait invoice:
   pawl jobs --rerun --tick 2030-01-31T03:00:00Z --succeeded --dry-run invoice:
@@ -146,8 +146,8 @@ func printJobs(w io.Writer, jobs []watch.Job) error {
 			next = relativeTime(j.Next)
 		}
 		outstanding := "-"
-		if n := len(j.OutstandingTicks()); n > 0 {
-			outstanding = fmt.Sprint(n)
+		if j.Outstanding > 0 {
+			outstanding = fmt.Sprint(j.Outstanding)
 		}
 		rows = append(rows, []string{field(j.Name), j.State(), success, last, took, running, next, outstanding, reruns(&j)})
 	}
@@ -160,8 +160,8 @@ func reruns(j *watch.Job) string {
 	if j.Running != nil && j.Running.RerunRequested {
 		parts = append(parts, "1 running")
 	}
-	if requested := slices.DeleteFunc(j.RerunnableTicks(), func(r pawl.JobRun) bool { return !r.RerunRequested }); len(requested) > 0 {
-		parts = append(parts, fmt.Sprint(len(requested), " requested"))
+	if len(j.Requested) > 0 {
+		parts = append(parts, fmt.Sprint(len(j.Requested), " requested"))
 	}
 	return cmp.Or(strings.Join(parts, ", "), "-")
 }

@@ -30,13 +30,8 @@ func (o *actionFlags) parseForMany(f *pflag.FlagSet, args []string) error {
 	if err := o.parse(f); err != nil {
 		return err
 	}
-	switch {
-	case o.hasAction() && slices.Contains(args, ""):
+	if o.hasAction() && slices.Contains(args, "") {
 		return usage("PREFIX is empty (is a variable unset?). For all jobs, leave it out")
-	case f.Changed("reason") && !o.pause && !o.resume:
-		return usage("--reason applies only to --pause and --resume")
-	case f.Changed("reason") && o.reason == "":
-		return usage("--reason is empty (is a variable unset?)")
 	}
 	return nil
 }
@@ -78,12 +73,12 @@ func (a bulkAction) run(c *cobra.Command) error {
 	a.noteRemaining(a.g, a.target, a.jobs, changes, "jobs", operand)
 
 	// Jobs differ, so a tick need not apply to each. If it applies to none, the user has named a wrong one.
-	isDone := func(c jobChange) bool { return c.applied || isNeedless(c.err) }
+	isDone := func(c jobChange) bool { return c.applied || a.isNeedless(c.err) }
 	switch {
 	case len(changes) > 0 && !slices.ContainsFunc(changes, isDone):
 		return &failure{code: exitConflict}
 	case a.wait && !a.dryRun:
-		return awaitReruns(ctx, c.OutOrStdout(), a.g, a.locks, a.target, changes)
+		return a.awaitReruns(ctx, c.OutOrStdout(), a.g, a.locks, a.target, changes)
 	}
 	return nil
 }
@@ -98,11 +93,14 @@ func (a bulkAction) changes() []jobChange {
 			applies = j.Pause == nil
 		case a.resume:
 			applies = j.Pause != nil && (a.reason == "" || a.reason == j.Pause.Reason)
-		case a.dismiss || j.Pause == nil:
+		default:
 			change.selection, applies = a.selectTicks(j)
-			if run, ok := j.RerunnableTick(change.selection.Tick); ok && !a.succeeded {
-				continues := a.rerun && !run.NextAttempt.IsZero() && !run.RerunRequested && !j.External && !j.Troubled()
-				applies = !continues && (a.attempt == nil || *a.attempt == run.Attempt)
+			run, _ := j.RerunnableTick(change.selection.Tick)
+			continues := a.rerun && !run.NextAttempt.IsZero() && !run.RerunRequested && !j.External && !j.Troubled()
+			if a.tick.IsZero() && !a.all {
+				applies = applies && !continues && (a.attempt == nil || *a.attempt == run.Attempt)
+			} else if continues && !a.wait {
+				applies = false
 			}
 		}
 		if applies {
@@ -237,6 +235,10 @@ func (a bulkAction) whyLeftOut() string {
 		return "were not paused"
 	case a.dismiss:
 		return "have no such tick to dismiss"
+	case a.all:
+		return "have no outstanding tick"
+	case !a.tick.IsZero():
+		return "are going to retry that tick, or to take it over"
 	}
 	return "are paused, or have no such tick to rerun"
 }
@@ -268,7 +270,7 @@ func (a bulkAction) noteRefusals(changes []jobChange) {
 		if len(errs) > 1 {
 			text += fmt.Sprintf(" (and likewise %d more)", len(errs)-1)
 		}
-		if isNeedless(errs[0]) {
+		if a.isNeedless(errs[0]) {
 			a.g.log.note("%s", text)
 		} else {
 			a.g.log.alert(text)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
+	"github.com/pawl-lock/pawl/internal/command/watch"
 	"github.com/pawl-lock/pawl/memlock"
 )
 
@@ -26,6 +27,7 @@ type hourlyJobs struct {
 	operator *memlock.Driver
 	locks    *pawl.Client // of the operator
 	epoch    time.Time
+	options  pawl.ScheduleOptions
 	stop     func()
 
 	mu      sync.Mutex
@@ -57,7 +59,7 @@ func (h *hourlyJobs) start(jobs int) {
 	for i := range jobs {
 		name := fmt.Sprint("job", i)
 		running.Go(func() {
-			node.Schedule(name, time.Hour).Run(ctx, func(ctx context.Context) error {
+			node.Schedule(name, time.Hour).With(h.options).Run(ctx, func(ctx context.Context) error {
 				select {
 				case <-time.After(time.Minute):
 				case <-ctx.Done():
@@ -170,7 +172,8 @@ func TestPlainRerunNamesTheCommandForOutstandingTicks(t *testing.T) {
 		h.wantRuns("job0 2", 1)
 
 		h.jobs("--pause --reason upgrade", 0)
-		h.jobs("--rerun --all", 0, `changed 0 of 3`, `their jobs are paused: 3`)
+		h.jobs("--rerun", 0, `changed 0 of 3`, `their jobs are paused: 3`)
+		h.jobs("--rerun --all", 1, `changed 0 of 3`, `it is paused.*likewise 2 more`)
 		h.until(3)
 		h.jobs("--resume", 0)
 		h.jobs("--rerun --wait", 0, `changed 0 of 3`, `leaves alone: 3`)
@@ -330,13 +333,19 @@ func TestWaitOutlastsATakeoverAndAFailover(t *testing.T) {
 	})
 }
 
-func TestWaitEndsWhenTheBackendIsDown(t *testing.T) {
-	withHourlyJobs(t, func(h *hourlyJobs) {
-		h.start(1)
-		h.failUntil(1)
-		time.AfterFunc(time.Second/2, func() { h.operator.Break(pawl.ErrUnavailable) })
-		h.jobs("--rerun --all --wait", exitUnavailable, `0 of 1 reruns have succeeded so far`)
-	})
+func TestWaitEndsWhenTheBackendFails(t *testing.T) {
+	for err, code := range map[error]int{pawl.ErrUnavailable: exitUnavailable, pawl.ErrDenied: exitPermission} {
+		withHourlyJobs(t, func(h *hourlyJobs) {
+			h.start(1)
+			h.failUntil(1)
+			time.AfterFunc(time.Second/2, func() { h.operator.Break(err) })
+			began := time.Now()
+			h.jobs("--rerun --all --wait", code, `0 of 1 reruns have succeeded so far`)
+			if waited := time.Since(began); (waited > maxPollOutage) != (code == exitUnavailable) {
+				t.Errorf("%v: it has waited for %v", err, waited)
+			}
+		})
+	}
 }
 
 // The history lists only the last runs, and more than those can end between two polls.
@@ -385,5 +394,122 @@ func TestActionsCostRequestsInProportionToTheJobs(t *testing.T) {
 		if few[i] == 0 || many[i] > 11*few[i] {
 			t.Errorf("after action %d: %d requests for 40 jobs, and %d for 400", i, few[i], many[i])
 		}
+	}
+}
+
+// The next tick fails before the oldest of 100 is rerun.
+func TestWaitForAForgottenTickFails(t *testing.T) {
+	withHourlyJobs(t, func(h *hourlyJobs) {
+		h.start(1)
+		h.failUntil(100)
+		h.failWith(errors.New("no paper"))
+		h.stop()
+		time.Sleep(54 * time.Minute)
+		time.AfterFunc(2*time.Minute, func() { h.start(1) })
+		h.jobs("--rerun --wait "+h.tick(1), 2, `has forgotten`)
+		h.wantRuns("job0 1", 0)
+	})
+}
+
+func TestWaitFailsIfTheHistoryWasReplaced(t *testing.T) {
+	withHourlyJobs(t, func(h *hourlyJobs) {
+		h.start(1)
+		h.failUntil(1)
+		h.until(2)
+		h.stop()
+		h.after(10*time.Minute+time.Second/2, func() error { // as a restart of Redis without its data
+			h.operator.Break(pawl.ErrUnavailable)
+			defer h.operator.Break(nil)
+			other := quietClient(h.backend.Share())
+			defer other.Close()
+			err := other.DeleteJob(h.t.Context(), "job0")
+			h.start(1)
+			time.Sleep(5 * time.Second)
+			return err
+		})
+		h.jobs("--rerun --all --wait", 2)
+		h.wantRuns("job0 1", 0)
+	})
+}
+
+func TestActionThatRepairsNothingFails(t *testing.T) {
+	withHourlyJobs(t, func(h *hourlyJobs) {
+		h.start(2)
+		h.failUntil(1)
+		h.until(2)
+		h.jobs("--rerun --wait --attempt 7 "+h.tick(1), 1)
+		h.jobs("--dismiss --attempt 7 "+h.tick(1), 1)
+		h.jobs("--pause --reason x", 0)
+		h.jobs("--rerun --all --wait", 1)
+		h.jobs("--rerun --wait "+h.tick(1), 1)
+		h.jobs("--rerun --wait --succeeded "+h.tick(2), 1)
+		h.jobs("--rerun --wait --tick 1999-01-01T00:00:01Z", 1)
+		h.jobs("--resume", 0)
+
+		// The tick's own run is in progress, and is going to fail.
+		time.Sleep(55*time.Minute + 10*time.Second)
+		h.failWith(errors.New("no paper"))
+		h.jobs("--rerun --wait "+h.tick(3), 2)
+		h.wantRuns("job0 3", 0)
+	})
+}
+
+func TestWaitFailsIfAJobRefusesATickThatNeedsItsRerun(t *testing.T) {
+	withHourlyJobs(t, func(h *hourlyJobs) {
+		h.start(2)
+		h.failUntil(1)
+		h.until(2)
+		if err := h.locks.PauseJob(h.t.Context(), "job1", "me", "dispute"); err != nil {
+			t.Fatal(err)
+		}
+		h.jobs("--rerun --all --wait", 2, `^job1 .*it is paused`, `1 of 2 reruns have succeeded`)
+		h.jobs("--rerun --succeeded --wait "+h.tick(2), 2, `^job1 .*it is paused`)
+		h.until(3)
+		h.jobs("--rerun --succeeded --wait "+h.tick(3), 0, `1 of 1 reruns have succeeded`) // The pause has skipped it.
+		h.jobs("--resume", 0)
+		h.jobs("--rerun --succeeded --wait "+h.tick(1), 2, `^job1 .*has not succeeded`)
+	})
+}
+
+func TestRetryIsLeftToItsNode(t *testing.T) {
+	withHourlyJobs(t, func(h *hourlyJobs) {
+		h.options = pawl.ScheduleOptions{Retries: 5, RetryDelay: 10 * time.Minute}
+		h.start(1)
+		h.failUntil(1)
+		h.failWith(errors.New("no paper"))
+		h.jobs("--rerun", 0, `changed 0 of 1`)
+		h.jobs("--rerun "+h.tick(1), 0, `changed 0 of 1.*going to retry`)
+		h.jobs("--rerun --wait "+h.tick(1), 2, `attempt 2: no paper$`) // It does not wait for the next retry.
+	})
+}
+
+func TestDismissalOfAllWithdrawsARepeat(t *testing.T) {
+	withHourlyJobs(t, func(h *hourlyJobs) {
+		h.start(1)
+		h.until(1)
+		h.stop()
+		h.jobs("--rerun --succeeded "+h.tick(1), 0)
+		h.jobs("--dismiss --all", 0, `withdrew the request`)
+	})
+}
+
+// The user confirms an overlap between the preview and the change, which can take any time.
+func TestChangeAppliesOnlyToThePreviewedAttempt(t *testing.T) {
+	for _, failure := range []error{nil, errors.New("no paper")} {
+		withHourlyJobs(t, func(h *hourlyJobs) {
+			h.start(1)
+			h.failUntil(1)
+			h.failWith(failure)
+			flags := &actionFlags{rerun: true}
+			change := &jobChange{job: &watch.Job{Name: "job0"}, selection: pawl.TickSelection{Tick: h.epoch.Add(time.Hour)}}
+			if err := flags.preview(h.t.Context(), h.locks, change); err != nil {
+				t.Fatal(err)
+			}
+			h.jobs("--rerun --all", 0)
+			time.Sleep(2 * time.Minute)
+			if err := flags.apply(h.t.Context(), h.locks, change); isRefusal(err) != (failure != nil) {
+				t.Errorf("after a rerun that has returned %v: %v", failure, err)
+			}
+		})
 	}
 }
