@@ -3,7 +3,7 @@ module github.com/pawl-lock/pawl/redislock
 go 1.27.0
 
 require (
-	github.com/pawl-lock/pawl v0.0.0-20270108131140-7814d693fac1
+	github.com/pawl-lock/pawl v0.0.0-20270108170054-47ce7cb76631
 	github.com/redis/rueidis v1.0.80
 )
 
