@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -20,7 +21,8 @@ import (
 // failingCalls is a backend whose reads of holds fail with one error, and whose writes fail with another.
 type failingCalls struct {
 	*memlock.Driver
-	read, write error
+	read  error
+	write atomic.Pointer[error] // A release may be repeated in the background.
 }
 
 func (d *failingCalls) Inspect(ctx context.Context, name string) (driver.Record, error) {
@@ -45,8 +47,8 @@ func (d *failingCalls) PutResult(ctx context.Context, name string, value []byte,
 }
 
 func (d *failingCalls) unlessFailing(write func() error) error {
-	if d.write != nil {
-		return d.write
+	if err := d.write.Load(); err != nil {
+		return *err
 	}
 	return write()
 }
@@ -78,7 +80,7 @@ func TestWriteIsUnknownOnlyIfItMayHaveBeenApplied(t *testing.T) {
 			errCertain:       pawl.ErrUnavailable.Error(),
 			driver.ErrDenied: "",
 		} {
-			d.write = failure
+			d.write.Store(&failure)
 			for name, err := range map[string]error{
 				"Steal":        locks.Steal(ctx, "held", info.Holders[0]),
 				"Resize":       locks.Semaphore("permits", 2).Resize(ctx),
@@ -93,7 +95,7 @@ func TestWriteIsUnknownOnlyIfItMayHaveBeenApplied(t *testing.T) {
 				}
 			}
 		}
-		d.write = nil
+		d.write.Store(nil)
 	})
 }
 
