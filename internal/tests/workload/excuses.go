@@ -12,6 +12,9 @@ const (
 	// recoveryTime is how long an outage may still be felt: a waiter that has missed a notification polls after ten
 	// seconds, and a cleanup is retried with a backoff.
 	recoveryTime = 15 * time.Second
+	// takeoverDelay is how long a caller of Once leaves an earlier holder for its record, within outageMemory of an outage.
+	takeoverDelay = 10 * time.Second
+	outageMemory  = 30 * time.Second
 	// deadWaiterTTLs is for how many TTLs the waiters of a process that has gone may delay a queue.
 	deadWaiterTTLs = 3
 	// closeGrace is how long Close waits for requests and their cleanup.
@@ -65,8 +68,20 @@ func (a *analysis) excuse(name string, notice time.Duration) spans {
 		if kept := l.keptOnRelease(); kept > 0 { // Only the server's clock ends that.
 			add(l.Done, a.releasedBy(l)+kept+a.Traits.Skew)
 		}
+		if a.mayDelayTakeover(l) {
+			add(l.Done, a.expiryBegins(l.Call.Ended)+a.keptFor(l)+takeoverDelay)
+		}
 	}
 	return excused
+}
+
+// mayDelayTakeover reports whether l is a run of a Once that has ended soon after an outage, in which a caller has waited
+// that was still waiting then. That caller cannot tell a run that has failed from one that is yet to be recorded.
+func (a *analysis) mayDelayTakeover(l *Lease) bool {
+	return l.Kind == Once && slices.ContainsFunc(a.outages, func(s span) bool {
+		waited := func(c *Call) bool { return c != l.Call && c.Began < s.to && l.Done < c.Answered }
+		return s.from < l.Done && l.Done < s.to+max(outageMemory, a.maxTTL) && slices.ContainsFunc(a.calls[l.Name], waited)
+	})
 }
 
 // Waiting returns for how long callers waited for each name, in total, and for how much of that time the name had an

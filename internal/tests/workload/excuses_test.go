@@ -384,6 +384,35 @@ func TestUnconfirmedResultMayBeRecordedAfterAnOutage(t *testing.T) {
 	}
 }
 
+func TestTakeoverOfAOnceMayBeDelayedAfterAnOutage(t *testing.T) {
+	cases := map[string]struct {
+		do     string
+		kind   Kind
+		outage span
+		wait   Duration
+		want   bool
+	}{
+		"the waiter has seen it":  {"once", Once, span{35 * time.Second, 36 * time.Second}, 0, true},
+		"it is forgotten":         {"once", Once, span{25 * time.Second, 26 * time.Second}, 0, false},
+		"it follows the run":      {"once", Once, span{61 * time.Second, 62 * time.Second}, 0, false},
+		"the waiter has given up": {"once", Once, span{35 * time.Second, 36 * time.Second}, 30 * second, false},
+		"a mutex":                 {"lock", Exclusive, span{35 * time.Second, 36 * time.Second}, 0, false},
+	}
+	for name, c := range cases {
+		locks := []Lock{{Kind: c.kind, Name: "ON"}}
+		holder := Step{Do: c.do, Locks: locks, Work: 60 * second, Fails: true}
+		a := analyze(record(t, holder, Step{Do: c.do, Locks: locks, At: 20 * second, Timeout: c.wait}))
+		a.outages = spans{c.outage}
+		if got := a.mayDelayTakeover(a.Leases[0]); got != c.want {
+			t.Errorf("%s: got %v, want %v", name, got, c.want)
+		}
+		a.Calls[1].Began = c.outage.to
+		if a.mayDelayTakeover(a.Leases[0]) {
+			t.Errorf("%s: a caller that came after the outage has an excuse", name)
+		}
+	}
+}
+
 func TestOthersMayRunBeforeALostRunIsRecorded(t *testing.T) {
 	locks := []Lock{{Kind: Once, Name: "ON"}}
 	lost := Step{Do: "once", Locks: locks, MaxHold: 30 * millisecond, Work: 8 * second, IgnoresLoss: true}
