@@ -4,7 +4,7 @@ go 1.27.0
 
 require (
 	github.com/go-zookeeper/zk v1.0.4
-	github.com/pawl-lock/pawl v0.0.0-20270108170054-47ce7cb76631
+	github.com/pawl-lock/pawl v0.0.0-20270108182728-988d3ea143dd
 )
 
 require golang.org/x/text v0.45.0 // indirect
