@@ -15,7 +15,7 @@ import (
 // place is one request.
 type place struct {
 	*requester
-	left bool
+	left bool // guarded by the backend, since a test may deliver a Try late, beside the Leave that follows it
 }
 
 // Enter returns a place. It sends no request, so it fails only for an invalid request or a closed driver.
@@ -35,13 +35,13 @@ func (p *place) Try(ctx context.Context, span int) (g driver.Grant, err error) {
 	if err := p.driver.begin(ctx, "Try"); err != nil {
 		return g, err
 	}
-	if p.left {
-		return g, driverkit.ErrLeft
-	}
 
 	p.notifier.Set(p.req.Notify) // it was stopped if the hold of an earlier Try is lost
 	wanted := false
 	err = s.step(p.driver.id, p.req.Name, func(now state.Step, r *state.Record) error {
+		if p.left {
+			return driverkit.ErrLeft
+		}
 		h, err := r.Try(now, p.req, span, grace)
 		if err == nil || p.req.Wait && errors.Is(err, driver.ErrHeld) {
 			s.requests[p.req.ID] = p.requester
@@ -65,8 +65,8 @@ func (p *place) Leave(ctx context.Context) error {
 	if err := p.driver.begin(ctx, "Leave"); err != nil {
 		return err
 	}
-	p.left = true
 	p.driver.backend.step(p.driver.id, p.req.Name, func(now state.Step, r *state.Record) error {
+		p.left = true
 		r.Leave(now, p.req.ID)
 		return nil
 	})
