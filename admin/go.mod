@@ -3,7 +3,7 @@ module github.com/pawl-lock/pawl/admin
 go 1.27.0
 
 require (
-	github.com/pawl-lock/pawl v0.0.0-20270108182728-988d3ea143dd
+	github.com/pawl-lock/pawl v0.0.0-20270108191420-7b2c1b4e9551
 	maragu.dev/gomponents v1.4.0
 )
 
