@@ -102,8 +102,11 @@ func slotFor(requests []*request) (class sessions.Class, key string) {
 	return class, key
 }
 
-// connectAs is [Driver.connectOrReclaim] with a slot, for which it waits first.
+// connectAs is [Driver.connectOrReclaim] for a call outside the scheduler. It first waits for a slot.
 func (d *Driver) connectAs(ctx context.Context, class sessions.Class, key string) (*conn, error) {
+	if err := d.opener.AwaitRenewals(ctx, d.scheduler.hasRunnableRenewal); err != nil {
+		return nil, err
+	}
 	slot, err := d.sessions.Await(ctx, class, key, func() error {
 		c, err := d.connect(ctx)
 		if err == nil {
@@ -130,7 +133,7 @@ func (c *conn) checkSessions(ctx context.Context) (usable bool) {
 	reconnect := c.driver.sessions.Check(ctx, sessions.ProcessList(c.sql))
 	if reconnect {
 		dbconn.Discard(c.sql)
-		c.driver.discardIdleSoon()
+		c.driver.replaceIdleSoon()
 	}
 	return !reconnect && ctx.Err() == nil
 }

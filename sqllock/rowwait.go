@@ -3,7 +3,6 @@ package sqllock
 import (
 	"context"
 	"errors"
-	"slices"
 )
 
 // This file runs the two statements that wait for a locked row: a renewal's extension, and a reservation. Each write keeps
@@ -79,15 +78,11 @@ func forgetContention(requests []*request) {
 	}
 }
 
-// endRowWaits interrupts the batches that wait for their row, if one of some renewals has timed out for lack of a
-// connection. The requests that are about to wait do not, so the retry of that renewal finds a connection.
-func (s *scheduler) endRowWaits(renewals []*request) {
+// endRowWaits interrupts the batches that wait for their row, after a renewal has timed out for lack of a connection. The
+// requests that are about to wait do not, so the retry of that renewal finds a connection.
+func (s *scheduler) endRowWaits() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	neverRan := func(r *request) bool { return r.attempts == 0 && !r.finished() && s.inFlight[r.name] == nil }
-	if !slices.ContainsFunc(renewals, neverRan) {
-		return
-	}
 	for _, a := range s.inFlight {
 		if a.waitsForRow && a.cancel != nil {
 			a.cancel()

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/sqllock/internal/sessions"
 )
 
@@ -74,11 +75,13 @@ func TestRenewalWithoutAConnectionEndsRowWaits(t *testing.T) {
 	interrupted := false
 	s.inFlight["locked"].cancel = func() { interrupted = true }
 
-	s.endRowWaits([]*request{waiting, next, s.addRenewal("locked")})
+	timedOut, cancel := context.WithTimeout(t.Context(), 0)
+	defer cancel()
+	s.driver.afterRenewal(timedOut, []*request{waiting, next, s.addRenewal("locked")}, driver.Now())
 	if interrupted {
 		t.Error("a wait is interrupted for renewals that need a busy row themselves")
 	}
-	s.endRowWaits([]*request{s.addRenewal("other")})
+	s.driver.afterRenewal(timedOut, []*request{s.addRenewal("other")}, driver.Now())
 	next.result = lostRace
 	if !interrupted || next.waitsForRow || next.wantsRowWait() {
 		t.Errorf("interrupted: %v; the next request waits: %v, %v", interrupted, next.waitsForRow, next.wantsRowWait())

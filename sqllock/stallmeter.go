@@ -44,3 +44,10 @@ func (m *stallMeter) measure(waited time.Duration) stall {
 	}
 	return stall{ofDriver: ofDriver, ofPool: min(ofDriver, waited-m.waitedUntilProgress)}
 }
+
+// measureRefused returns the stall of a call whose new connection a full server has refused. The pool then cannot grow, and
+// the call's earlier attempts count too.
+func (m *stallMeter) measureRefused() stall {
+	since := driver.Now().Sub(driver.Instant(m.driver.connectedAt.Load()))
+	return stall{ofDriver: since, ofPool: since}
+}

@@ -58,7 +58,7 @@ func (d *Driver) checkSessions(ctx context.Context) error {
 	defer c.Close()
 	if reconnect := d.sessions.Check(ctx, sessions.ProcessList(c)); reconnect {
 		dbconn.Discard(c)
-		d.discardIdleSoon()
+		d.replaceIdleSoon()
 	}
 	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
@@ -18,7 +19,7 @@ const defaultConns = 24
 // delays no other.
 const ownPoolSize = 7
 
-// slots limits the calls that use the database at the same time. A nil value has no limit.
+// slots limits the calls that use the database at the same time.
 type slots chan struct{}
 
 // budget divides the pool, so that any number of acquisitions leaves connections to releases, and both leave one to
@@ -26,6 +27,8 @@ type slots chan struct{}
 type budget struct {
 	once             sync.Once
 	releases, others slots
+
+	renewals atomic.Int32 // in progress
 }
 
 // priority says which part of the budget a call uses, and whether it is paced.
@@ -45,8 +48,8 @@ func (p priority) writes() bool { return p != ordinary }
 // misses a new primary.
 func (p priority) isPaced() bool { return p == ofAcquisition || p == ofRelease }
 
-// slots returns the slots for a priority. The size of the pool is read at the first call, because [New] may precede its
-// settings.
+// slots returns the slots for a call that is no renewal. The size of the pool is read at the first call, because [New] may
+// precede its settings.
 func (d *Driver) slots(p priority) slots {
 	b := &d.budget
 	b.once.Do(func() {
@@ -57,13 +60,26 @@ func (d *Driver) slots(p priority) slots {
 		b.releases = make(slots, max(n/3, 1))
 		b.others = make(slots, max(n-cap(b.releases), 1))
 	})
-	switch p {
-	case ofRenewal:
-		return nil
-	case ofRelease:
+	if p == ofRelease {
 		return b.releases
 	}
 	return b.others
+}
+
+// inBudget calls f when it may use the database.
+func (d *Driver) inBudget(ctx context.Context, p priority, f func() error) error {
+	if p == ofRenewal {
+		d.budget.renewals.Add(1)
+		defer d.budget.renewals.Add(-1)
+		return f()
+	}
+
+	return d.slots(p).run(ctx, func() error {
+		if err := d.opener.AwaitRenewals(ctx, func() bool { return d.budget.renewals.Load() > 0 }); err != nil {
+			return fmt.Errorf("%w: %w", driver.ErrNotDone, err)
+		}
+		return f()
+	})
 }
 
 // silentFor is how long after the timeout of a statement a full pool is blamed on the server.
@@ -93,9 +109,6 @@ func (d *Driver) poolExhausted() error {
 
 // run calls f when a slot is free, unless ctx ends first.
 func (s slots) run(ctx context.Context, f func() error) error {
-	if s == nil {
-		return f()
-	}
 	select {
 	case s <- struct{}{}:
 	case <-ctx.Done():

@@ -31,7 +31,7 @@ func (o txOptions) idleTimeout() time.Duration {
 // the write lock, because the statement would wait for that as long as the pool's busy timeout says.
 func (d *Driver) write(ctx context.Context, s *statement, o txOptions) (n int64, err error) {
 	if d.kind != sqltx.SQLite {
-		return withConn(ctx, d, func(c fault.Conn) (int64, error) { return s.exec(ctx, c) })
+		return withConn(ctx, d, func(ctx context.Context, c fault.Conn) (int64, error) { return s.exec(ctx, c) })
 	}
 	err = d.transact(ctx, o, func(ctx context.Context, tx *sql.Conn) error {
 		n, err = s.exec(ctx, tx)
@@ -54,6 +54,9 @@ func (d *Driver) runTransaction(ctx context.Context, o txOptions, f func(context
 		return err
 	}
 	defer c.Close()
+	ctx, end := d.opener.Begin(ctx)
+	defer end()
+
 	exec := func(statement string) error {
 		_, err := c.ExecContext(ctx, tagged(ctx, statement))
 		return err

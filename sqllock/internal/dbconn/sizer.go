@@ -27,9 +27,12 @@ const (
 	keptIdle = 2
 	burstGap = 5 * time.Second
 
-	// leastOpen is the limit of a pool for fullFor after the server has refused a connection as one too many. It leaves one
-	// each to the listener, the renewals and all other requests.
-	leastOpen = 3
+	// For fullFor after the server has refused a connection as one too many, a driver uses only leastUsed: one each for the
+	// listener, the renewals and all other requests. It closes the others as they become idle.
+	//
+	// The limit of the pool is never lowered for that. database/sql counts the attempts to connect towards it, so it would close
+	// the working connections in favor of attempts that are about to fail.
+	leastUsed = 3
 	fullFor   = 10 * time.Second
 )
 
@@ -38,6 +41,7 @@ type Sizer struct {
 	db            *sql.DB
 	chosen        bool // the user has set the size
 	size          atomic.Int64
+	full          atomic.Bool // see fullFor
 	trim, restore *time.Timer
 }
 
@@ -46,22 +50,37 @@ func NewSizer(db *sql.DB) *Sizer {
 	limit := db.Stats().MaxOpenConnections
 	s := &Sizer{db: db, chosen: limit > 0}
 	s.size.Store(int64(cmp.Or(limit, minDefault)))
-	s.allowFullSize()
+	s.apply()
 
-	s.restore = time.AfterFunc(fullFor, s.allowFullSize)
+	s.restore = time.AfterFunc(fullFor, func() {
+		s.full.Store(false)
+		s.apply()
+	})
 	s.trim = time.AfterFunc(burstGap, func() {
 		db.SetMaxIdleConns(keptIdle)
-		db.SetMaxIdleConns(int(s.size.Load()))
+		s.apply()
 	})
 	s.Stop()
 	return s
 }
 
-// allowFullSize lets all connections stay idle too, so that a burst does not open one for each request.
-func (s *Sizer) allowFullSize() {
+// apply sets the limits. Unless the server is full, all connections may stay idle, so that a burst does not open one for each
+// request.
+func (s *Sizer) apply() {
 	size := int(s.size.Load())
 	s.db.SetMaxOpenConns(size)
+	if s.full.Load() {
+		size = keptIdle
+	}
 	s.db.SetMaxIdleConns(size)
+}
+
+// Usable returns how many connections of a pool with that limit the driver should use.
+func (s *Sizer) Usable(limit int) int {
+	if s != nil && s.full.Load() {
+		return min(limit, leastUsed)
+	}
+	return limit
 }
 
 // Fit sets the default size for a server with that max_connections.
@@ -72,7 +91,7 @@ func (s *Sizer) Fit(maxConnections int64) {
 	size := min(max(maxConnections/serverShare, minDefault), MaxSize)
 	previous := s.size.Swap(size)
 	if previous != size {
-		s.allowFullSize()
+		s.apply()
 	}
 }
 
@@ -81,7 +100,8 @@ func (s *Sizer) Observe(err error) {
 	switch {
 	case s == nil:
 	case sqlerr.TooManyConnections(err):
-		s.db.SetMaxOpenConns(int(min(s.size.Load(), leastOpen)))
+		s.full.Store(true)
+		s.apply()
 		s.restore.Reset(fullFor)
 	case s.db.Stats().InUse > keptIdle:
 		s.trim.Reset(burstGap)

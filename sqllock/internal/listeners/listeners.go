@@ -68,16 +68,21 @@ func MaxDelay(ctx context.Context) time.Duration {
 	return min(max(time.Until(deadline), shortestDelay), longestDelay)
 }
 
+// Yield makes the listeners of a pool yield. It does not block.
+func Yield(pool any) {
+	for _, l := range listenersOf(pool) {
+		l.yield()
+	}
+}
+
 // YieldIf makes the listeners of a pool yield whenever isStarved returns true for a call that waits for a connection.
 // The caller must call stop once, when that wait has ended. A short wait needs no goroutine.
 func YieldIf(pool any, isStarved func(waited time.Duration) bool) (stop func()) {
 	began, stopped := time.Now(), make(chan struct{})
 	timer := time.AfterFunc(checkInterval, func() {
 		for {
-			if all := listenersOf(pool); len(all) > 0 && isStarved(time.Since(began)) {
-				for _, l := range all {
-					l.yield()
-				}
+			if len(listenersOf(pool)) > 0 && isStarved(time.Since(began)) {
+				Yield(pool)
 			}
 
 			select {

@@ -1,0 +1,20 @@
+package server_test
+
+import (
+	"database/sql"
+	"testing"
+
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/sqllock"
+	"github.com/pawl-lock/pawl/sqllock/internal/vanishtest"
+)
+
+// The servers have their default limits, which give the pool of Open its usual size.
+func TestBusyClientKeepsItsLease(t *testing.T) {
+	test := func(t *testing.T, s product) {
+		s.open(t).Close()
+		vanishtest.BusyClient(t, s.Server, s.opener(t), func(db *sql.DB) driver.Driver { return sqllock.New(db, s.dialect, nil) })
+	}
+	t.Run("PostgreSQL", func(t *testing.T) { test(t, postgres(t, "-c", "max_connections=100")) })
+	t.Run("MariaDB", func(t *testing.T) { test(t, mariadb(t, "--max-connections=151")) })
+}
