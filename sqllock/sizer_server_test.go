@@ -44,7 +44,7 @@ func testPoolReturnsToItsSize(t *testing.T, s *sqltest.Server, setLimit string, 
 	exec(fmt.Sprintf(setLimit, userLimit))
 
 	d := openTable(t, strings.Replace(s.URL, "//pawl:", "//app:", 1), "pawl_lock")
-	poolLimit := func() int { return d.db.Stats().MaxOpenConnections }
+	poolLimit := func() int { return d.sizer.Usable(d.db.Stats().MaxOpenConnections) }
 
 	// The TTL is shorter than the 10 s for which the pool stays reduced, so the lease must be renewed meanwhile.
 	locks := pawl.New(d)

@@ -1,0 +1,91 @@
+package dbconn
+
+import (
+	"context"
+	"database/sql"
+	sqldriver "database/sql/driver"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+)
+
+var errFull = &pgconn.PgError{Code: "53300"}
+
+// limitedServer is a model of a database that can be full, and whose first connections can be silent.
+type limitedServer struct {
+	full   atomic.Bool
+	silent int64 // that many connections
+	opened atomic.Int64
+	closed atomic.Int64
+}
+
+type limitedConn struct {
+	sqldriver.Conn
+	server *limitedServer
+	number int64 // from 1
+}
+
+func (*limitedServer) Driver() sqldriver.Driver { return nil }
+
+func (s *limitedServer) Connect(context.Context) (sqldriver.Conn, error) {
+	time.Sleep(time.Millisecond)
+	if s.full.Load() {
+		return nil, errFull
+	}
+	return limitedConn{server: s, number: s.opened.Add(1)}, nil
+}
+
+func (c limitedConn) Close() error {
+	c.server.closed.Add(1)
+	return nil
+}
+
+func (c limitedConn) ExecContext(ctx context.Context, _ string, _ []sqldriver.NamedValue) (sqldriver.Result, error) {
+	if c.number <= c.server.silent {
+		<-ctx.Done()
+	}
+	return sqldriver.RowsAffected(0), ctx.Err()
+}
+
+func TestIdleConnectionsAreReplacedOnlyByOneThatHasOpened(t *testing.T) {
+	for _, c := range []struct {
+		what           string
+		limit, idle    int
+		silent         int64
+		full           bool
+		closed, opened int64
+	}{
+		{what: "all are silent", limit: 5, idle: 3, silent: 3, closed: 3},
+		{what: "all respond", limit: 5, idle: 3, closed: 3, opened: 1},
+		{what: "all respond in a full pool", limit: 3, idle: 3, closed: 3, opened: 1},
+		{what: "a pool of one", limit: 1, idle: 1},
+		{what: "a full server", limit: 5, idle: 3, full: true},
+		{what: "a full server, and one is silent", limit: 5, idle: 3, silent: 1, full: true, closed: 1},
+		{what: "a full server and a full pool", limit: 3, idle: 3, full: true, closed: 1},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			server := &limitedServer{silent: c.silent}
+			o := poolOf(t, c.limit, server)
+			o.db.SetMaxIdleConns(c.limit)
+			var conns []*sql.Conn
+			for range c.idle {
+				conns = append(conns, connect(t, o, time.Second))
+			}
+			for _, conn := range conns {
+				conn.Close()
+			}
+			server.full.Store(c.full)
+
+			o.ReplaceIdleSoon(c.idle, MinSilence)
+			o.ReplaceIdleSoon(c.idle, MinSilence) // It joins the first.
+			time.Sleep(MinSilence + 10*time.Millisecond)
+			closed, opened := server.closed.Load(), server.opened.Load()-int64(c.idle)
+			if inUse := o.db.Stats().InUse; closed != c.closed || opened != c.opened || inUse != 0 {
+				t.Errorf("%s: %d are closed, %d opened and %d in use, want %d, %d and none", c.what, closed, opened, inUse, c.closed, c.opened)
+			}
+		})
+	}
+}
