@@ -27,7 +27,8 @@ const (
 // cached, and a wrong "no" could lose updates, while a wrong "yes" only costs a statement.
 func findCluster(ctx context.Context, db sqltx.Conn) (cluster, error) {
 	var variable string
-	err := db.Row(ctx, "SHOW GLOBAL VARIABLES WHERE variable_name IN ('group_replication_group_name', 'wsrep_on') "+
+	// These are the session's variables and the global ones. On Percona XtraDB Cluster, only a session has wsrep_on.
+	err := db.Row(ctx, "SHOW VARIABLES WHERE variable_name IN ('group_replication_group_name', 'wsrep_on') "+
 		"AND LENGTH(value) > 0 AND value <> 'OFF'", nil, &variable, new(string))
 	switch {
 	case errors.Is(err, sql.ErrNoRows):
