@@ -229,6 +229,31 @@ func TestChosenSchemaGetsATableOfItsOwn(t *testing.T) {
 	})
 }
 
+func TestSearchPathThatOnlyAddsSchemasChoosesNone(t *testing.T) {
+	eachCreator(t, sqltx.PostgreSQL, nil, func(t *testing.T, s site) {
+		s.addUsers("app", "plain", "owner", "first", "alone", "upper")
+		s.exec("CREATE SCHEMA shop AUTHORIZATION app", "CREATE SCHEMA extensions")
+		for _, user := range []string{"owner", "first", "alone", "upper"} {
+			s.exec("CREATE SCHEMA AUTHORIZATION " + user)
+		}
+		must(t, s.start(s.pool("app", "&search_path=shop")))
+
+		for _, path := range []string{`"$user", public, extensions`, `"\$user", public, extensions`, "misspelled, public"} {
+			for _, user := range []string{"plain", "owner"} {
+				s.exec("ALTER ROLE " + user + " SET search_path = " + path)
+				s.refusal(s.pool(user, ""), "the table shop."+s.table+" exists")
+			}
+		}
+		s.wantSchemas("shop")
+
+		s.exec(`ALTER ROLE first SET search_path = "first", public, extensions`, `ALTER ROLE alone SET search_path = "$user"`)
+		must(t, s.start(s.pool("first", "")))
+		must(t, s.start(s.pool("alone", "")))
+		must(t, s.start(s.pool("upper", "&search_path=UPPER,extensions")))
+		s.wantSchemas("alone,first,shop,upper")
+	})
+}
+
 func TestTableFurtherDownTheSearchPathIsUsed(t *testing.T) {
 	eachCreator(t, sqltx.PostgreSQL, nil, func(t *testing.T, s site) {
 		s.exec("CREATE SCHEMA tenant")

@@ -32,8 +32,10 @@ func (s Set) check(ctx context.Context, c sqltx.Conn, missing []Table) error {
 	return nil
 }
 
-// checkOtherSchemas refuses a second table of one name, unless somebody has chosen this client's search_path: in its URL,
-// with SET or with ALTER ROLE. A setting of the server or the database is that of all clients, and so is no such choice.
+// checkOtherSchemas refuses a second table of one name, unless somebody has chosen its schema for this client. That takes a
+// search_path which begins with the name of that schema, or has no other entry. One such as "$user", public, extensions only
+// finds more objects. It must come from the client's URL, SET or ALTER ROLE, since that of the server or the database is
+// that of all clients.
 func (s Set) checkOtherSchemas(ctx context.Context, c sqltx.Conn, t Table) error {
 	columns := make([]string, len(s.Columns))
 	for i, name := range s.Columns {
@@ -43,8 +45,9 @@ func (s Set) checkOtherSchemas(ctx context.Context, c sqltx.Conn, t Table) error
 FROM pg_catalog.pg_class AS t JOIN pg_catalog.pg_namespace AS n ON n.oid = t.relnamespace
 WHERE t.relname = %s AND t.relkind IN ('r', 'p') AND t.relpersistence <> 't' AND n.nspname <> current_schema()
 	AND (SELECT count(*) FROM pg_catalog.pg_attribute WHERE attrelid = t.oid AND attname IN (%s)) = %d
-	AND NOT EXISTS (SELECT FROM pg_catalog.pg_settings
-		WHERE name = 'search_path' AND source IN ('client', 'session', 'user', 'database user'))`,
+	AND NOT EXISTS (SELECT FROM pg_catalog.pg_settings, btrim(split_part(setting, ',', 1), ' "') AS first
+		WHERE name = 'search_path' AND source IN ('client', 'session', 'user', 'database user')
+			AND (current_schema() IN (first, lower(first)) OR strpos(setting, ',') = 0))`,
 		literal(t.Name), strings.Join(columns, ", "), len(columns))
 
 	var others int
