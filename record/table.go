@@ -28,7 +28,8 @@ type Table struct {
 
 const maxKey = 1024 // bytes, on every database
 
-// CreateTable returns the statement that creates the table if it does not exist, for use in a migration.
+// CreateTable returns the statement that creates the table if it does not exist, for use in a migration. It sets no
+// privileges, so on Supabase, revoke those of anon and authenticated, as the output of pawl schema does.
 func (t Table) CreateTable() (string, error) {
 	name, err := t.quoted()
 	if err != nil {

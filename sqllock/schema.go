@@ -24,7 +24,7 @@ const layout = 2
 //
 // It returns [driver.ErrInvalid] instead of creating tables that would do harm, and says how to go on. That is so if:
 //
-//   - another schema has such tables, and neither Options.Table nor this client's search_path has chosen a schema;
+//   - another schema has such tables, and neither Options.Table nor the start of this client's search_path names a schema;
 //   - PostgreSQL's logical replication would send them to a subscriber;
 //   - the schema in Options.Table does not exist, or is hidden from this user;
 //   - MySQL has a binary log of statements, whose replicas would lack all locks.
@@ -138,9 +138,15 @@ func Schema(dialect Dialect, opts *Options) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	statements := parseStatements(p.source, splitTable(dialect, o.Table).placeholders())
+	names := splitTable(dialect, o.Table)
+	statements := parseStatements(p.source, names.placeholders())
 	insert := cmp.Or(statements["initial_state"], statements["initialize"])
-	return strings.TrimSpace(statements["schema"]+"\n\n"+insert) + "\n", nil
+
+	var created []sqlcreate.Table
+	for _, table := range names.all() {
+		created = append(created, sqlcreate.Table{Schema: names.schema, Name: table})
+	}
+	return strings.TrimSpace(statements["schema"]+"\n\n"+insert) + "\n" + sqlcreate.Revocations(dialect, created...), nil
 }
 
 var column = regexp.MustCompile(`(?m)^\t(\w+) +(\w+)([^,\n-]*)`)

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"regexp"
 	"strings"
 	"testing"
 
@@ -38,4 +39,50 @@ func TestCommandsOnABinaryLogOfStatements(t *testing.T) {
 
 	execAll(t, server, "CREATE TABLE distributed_lock (lock_key VARCHAR(99) PRIMARY KEY, lock_value TEXT, expire_time DATETIME)")
 	wantLine(t, s.expect(2, "", "doctor", server.URL+"?layout=plain"), "failure +binary log")
+}
+
+// The server has the roles and the earlier default privileges of Supabase.
+func TestPublicRolesGetNoTableOfAMigration(t *testing.T) {
+	t.Parallel()
+	server := sqltest.StartPostgres(t)
+	s, db := onURL(t, server.URL), server.DB()
+	execAll(t, server, "CREATE ROLE anon", "CREATE ROLE authenticated", "ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO anon, authenticated",
+		"CREATE TABLE products (n INT)")
+	wantExposed := func(when, want string) {
+		t.Helper()
+		var got string
+		err := db.QueryRow(`SELECT string_agg(DISTINCT table_name::text, ',') FROM information_schema.table_privileges
+			WHERE grantee IN ('anon', 'authenticated')`).Scan(&got)
+		if err != nil || got != want {
+			t.Errorf("VIOLATION: %s, the public roles may use %q, want %q: %v", when, got, want, err)
+		}
+	}
+
+	migration := s.expect(0, "", "schema", "--dialect", "postgres", "--for", "locks,fence,record") +
+		s.expect(0, "", "schema", "--dialect", "postgres", "--for", "record", "--table", "public.Requests")
+	execAll(t, server, strings.Split(strings.TrimSuffix(migration, ";\n"), ";")...) // as many migration tools do
+	wantExposed("after the migration", "products")
+	healthy := func() {
+		t.Helper()
+		if output := s.expect(0, "", "doctor"); strings.Contains(output, "exposure") {
+			t.Errorf("the doctor has printed %q", output)
+		}
+	}
+	healthy()
+
+	// These tables are from an earlier migration. That of fence is protected in another way.
+	execAll(t, server, "GRANT SELECT ON pawl_once, pawl_lock, pawl_fence TO anon", "ALTER TABLE pawl_fence ENABLE ROW LEVEL SECURITY",
+		"CREATE TABLE distributed_lock (lock_key VARCHAR(99) PRIMARY KEY, lock_value TEXT, expire_time TIMESTAMP)")
+	wantLine(t, s.expect(2, "", "doctor", server.URL+"&layout=plain"), "failure +exposure: .*public.pawl_once")
+	output := s.expect(2, "", "doctor")
+	wantLine(t, output, "failure +exposure: .* the roles anon, which have privileges on public.pawl_lock, public.pawl_once")
+	execAll(t, server, regexp.MustCompile(`REVOKE ALL ON .* FROM \w+`).FindString(output))
+	wantExposed("after the remedy", "distributed_lock,pawl_fence,products")
+	healthy()
+
+	// The other way on.
+	execAll(t, server, "GRANT ALL ON pawl_once TO authenticated")
+	s.expect(2, "", "doctor")
+	execAll(t, server, "CREATE SCHEMA private", "ALTER TABLE pawl_once SET SCHEMA private")
+	healthy()
 }

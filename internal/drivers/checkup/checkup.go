@@ -28,6 +28,9 @@ const BinaryLog = "binary log"
 // Fence and Record name the checks of the tables of those packages, which every layout may have beside it.
 const Fence, Record = "fence", "record"
 
+// Exposure names the check for tables that Supabase serves to the internet. Those of fence and record are among them.
+const Exposure = "exposure"
+
 // EnableAppendOnlyFile is the remedy for a Redis without an append-only file, alone or in a quorum. It has all steps,
 // because the setting alone makes the next start ignore the snapshot.
 const EnableAppendOnlyFile = "on each running server, including any replicas, run CONFIG SET appendonly yes; " +

@@ -6,7 +6,6 @@ package sqlcreate
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -109,27 +108,6 @@ func (s Set) missing(ctx context.Context, c sqltx.Conn) (missing []Table, err er
 		}
 	}
 	return missing, nil
-}
-
-// publicRoles returns the roles through which Supabase serves tables to the internet, as far as they exist. Default
-// privileges may give them every new table. The result is a list for REVOKE.
-func (s Set) publicRoles(ctx context.Context, c sqltx.Conn) (roles string, err error) {
-	if s.Dialect != sqltx.PostgreSQL {
-		return "", nil
-	}
-	err = readIfAllowed(ctx, c, "SELECT COALESCE(string_agg(name, ', '), '') FROM unnest(ARRAY['anon', 'authenticated']) AS name "+
-		"WHERE to_regrole(name) IS NOT NULL AND name <> current_user", &roles)
-	return roles, err
-}
-
-// statementWithout returns a statement that creates the table, and in the same transaction revokes the privileges of some
-// roles. If there are any, it fails for a table that another process has just created, and the caller looks again.
-func (t Table) statementWithout(roles string) string {
-	if roles == "" {
-		return t.Statement
-	}
-	create := strings.TrimSuffix(strings.Replace(t.Statement, " IF NOT EXISTS", "", 1), ";")
-	return "DO " + literal(fmt.Sprintf("BEGIN %s; REVOKE ALL ON %s FROM %s; END", create, t.quoted(sqltx.PostgreSQL), roles))
 }
 
 func literal(text string) string { return sqltext.Literal(sqltx.PostgreSQL, text) }

@@ -100,7 +100,8 @@ func ExamineLayout(ctx context.Context, raw string, ttl time.Duration) []driver.
 	}
 	return slices.DeleteFunc(found, func(f driver.Finding) bool {
 		refusesWrites := f.Level == driver.Failure && (f.Check == "role" || f.Check == checkup.Writes)
-		return !refusesWrites && !slices.Contains([]string{checkup.Replication, checkup.BinaryLog, checkup.Fence, checkup.Record}, f.Check)
+		ofEveryLayout := []string{checkup.Replication, checkup.BinaryLog, checkup.Fence, checkup.Record, checkup.Exposure}
+		return !refusesWrites && !slices.Contains(ofEveryLayout, f.Check)
 	})
 }
 

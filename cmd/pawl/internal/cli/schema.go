@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -8,6 +9,7 @@ import (
 
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
 	"github.com/pawl-lock/pawl/fence"
+	"github.com/pawl-lock/pawl/internal/drivers/sqlcreate"
 	"github.com/pawl-lock/pawl/record"
 	"github.com/pawl-lock/pawl/sqllock"
 )
@@ -33,12 +35,17 @@ var schemas = map[string]func(d dialect, table string) (string, error){
 	},
 	"fence": func(d dialect, table string) (string, error) {
 		statement, err := fence.Table{Dialect: d.guards, Name: table}.CreateTable()
-		return statement + ";\n", err
+		return d.migration(cmp.Or(table, "pawl_fence"), statement), err
 	},
 	"record": func(d dialect, table string) (string, error) {
 		statement, err := record.Table{Dialect: d.guards, Name: table}.CreateTable()
-		return statement + ";\n", err
+		return d.migration(cmp.Or(table, "pawl_once"), statement), err
 	},
+}
+
+// migration completes the CREATE TABLE of a table.
+func (d dialect) migration(table, statement string) string {
+	return statement + ";\n" + sqlcreate.Revocations(d.guards, sqlcreate.Named(table, statement))
 }
 
 func newSchema() *cobra.Command {

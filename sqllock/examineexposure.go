@@ -1,0 +1,42 @@
+package sqllock
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/pawl-lock/pawl/internal/drivers/checkup"
+	"github.com/pawl-lock/pawl/internal/drivers/sqlcreate"
+	"github.com/pawl-lock/pawl/internal/drivers/sqltext"
+)
+
+// This file finds pawl's tables that Supabase serves to the internet: those in the schema public on which one of its roles has
+// a privilege, unless row-level security protects them.
+
+func (c *conn) examineExposure(ctx context.Context, l *checkup.List) {
+	if c.driver.kind != PostgreSQL {
+		return
+	}
+	names := c.tables.all()
+	for _, g := range guardTables {
+		names = append(names, g.name)
+	}
+	for i, name := range names {
+		names[i] = sqltext.Literal(PostgreSQL, name)
+	}
+
+	query := fmt.Sprintf(`SELECT COALESCE(string_agg(DISTINCT 'public.' || quote_ident(t.relname), ', '), ''),
+	COALESCE(string_agg(DISTINCT r.name, ', '), '')
+FROM pg_class AS t, aclexplode(t.relacl) AS a, (%s) AS r
+WHERE t.relnamespace = to_regnamespace('public') AND t.relname IN (%s) AND NOT t.relrowsecurity AND a.grantee = r.oid`,
+		sqlcreate.PublicRoles, strings.Join(names, ", "))
+	var tables, roles string
+	err := c.queryText(ctx, query, into(&tables, &roles))
+	if err != nil || tables == "" { // The finding about the tables needs the same catalog, and reports the error.
+		return
+	}
+
+	l.Fail(checkup.Exposure, fmt.Sprintf("as their owner, run REVOKE ALL ON %s FROM %s. If your program needs those roles, "+
+		"move the tables to a schema that is not served", tables, roles),
+		"Supabase serves tables to the internet through the roles %s, which have privileges on %s", roles, tables)
+}
