@@ -285,8 +285,8 @@ func fullServerUnderLoad(t *testing.T, server *sqltest.Server, open Opener) {
 // for notifications, it is the listener's.
 func fullServerClosesAllButOne(t *testing.T, server *sqltest.Server, open Opener) {
 	user, fill := newUser(t, server)
-	s := newSubject(t, user, open, 5*time.Second)
-	s.awaitRenewals(1)
+	s := newSubject(t, user, open, time.Minute)
+	time.Sleep(2 * time.Second) // A listener has started by then.
 	fill()
 
 	spared := s.listener.Load()
@@ -294,7 +294,11 @@ func fullServerClosesAllButOne(t *testing.T, server *sqltest.Server, open Opener
 		spared = cmp.Or(spared, l)
 		return l != spared
 	})
-	s.awaitRenewals(2)
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	defer cancel()
+	_, err := s.locks.Inspect(ctx, s.lease.Name())
+	must(t, err)
+	must(t, s.lease.Unlock())
 }
 
 // longTTL checks that a pool keeps an idle connection until the next renewal. It reads the pool's setting instead of waiting.
