@@ -273,7 +273,7 @@ func TestPagesName(t *testing.T) {
 	}
 	help := map[string]string{}
 	for name, page := range pages(t) {
-		if name == "CHANGELOG.md" {
+		if name == "CHANGELOG.md" || strings.HasPrefix(name, "docs/upgrading-from-") { // They name what was deleted.
 			continue
 		}
 		commands := regexp.MustCompile(
