@@ -197,3 +197,148 @@ func TestDurationsAreRoundedToTheNearest(t *testing.T) {
 		s.wants("/lock?store=main&name=stock", "Since3 min", "TTL3 h, 3 h left", fmt.Sprint(l.Token()))
 	})
 }
+
+// Otherwise a backend that fails one poll a minute would never let an alert fire.
+func TestOnlyAnOutageOutdatesLocksAndJobs(t *testing.T) {
+	gauges := []string{`pawl_store_locks{store="main"} 150`, `pawl_store_listed{store="main"} 1`,
+		`pawl_job_paused{store="main",name="report"} 1`}
+	for failure, isOutage := range map[time.Duration]bool{time.Second: false, 6 * time.Second: true} {
+		inShop(t, func(s *shop) {
+			for i := range 150 { // more than one poll reads
+				s.lock(fmt.Sprint("order:", i))
+			}
+			if err := s.locks.PauseJob(s.t.Context(), "report", "ann", "upgrade"); err != nil {
+				s.t.Fatal(err)
+			}
+			d := &crowded{Driver: s.backend.Share(), takes: 10 * time.Second}
+			s.reopen(d)
+			time.Sleep(90500 * time.Millisecond) // The second listing has ended.
+			s.wantsMetrics(gauges...)
+
+			d.Break(errors.New("connection refused"))
+			time.Sleep(failure)
+			s.lacks("/metrics", gauges...)
+			d.Break(nil)
+			time.Sleep(time.Second)
+			if isOutage {
+				s.lacks("/metrics", gauges...)
+			} else {
+				s.wantsMetrics(gauges...)
+			}
+		})
+	}
+}
+
+// lateStock is lateInspect for the lock "stock" alone.
+type lateStock struct{ lateInspect }
+
+func (d lateStock) Inspect(ctx context.Context, name string) (driver.Record, error) {
+	if name == "stock" {
+		return d.lateInspect.Inspect(ctx, name)
+	}
+	return d.Driver.Inspect(ctx, name)
+}
+
+func TestLateResponseIsNotCurrent(t *testing.T) {
+	inShop(t, func(s *shop) {
+		const page = "/lock?store=main&name=stock"
+		var delay atomic.Int64
+		s.reopen(lateStock{lateInspect{s.backend.Share(), &delay}})
+		time.Sleep(500 * time.Millisecond)
+		s.wantsFree("stock")
+		delay.Store(int64(time.Minute))
+		s.view(time.Second, page)
+		s.lock("stock")
+		s.view(20*time.Second, page)
+		for range 450 {
+			time.Sleep(100 * time.Millisecond)
+			s.lacks(page, "is free")
+		}
+		s.wants(page, "stock is held")
+	})
+}
+
+// picky is a backend that cannot read the locks and jobs whose names contain "?" while it is told so.
+type picky struct {
+	*memlock.Driver
+	fails *atomic.Bool
+}
+
+func (d picky) check(name string) error {
+	if d.fails.Load() && strings.Contains(name, "?") {
+		return fmt.Errorf("no such key is allowed: %w", driver.ErrDenied)
+	}
+	return nil
+}
+
+func (d picky) Inspect(ctx context.Context, name string) (driver.Record, error) {
+	if err := d.check(name); err != nil {
+		return driver.Record{}, err
+	}
+	return d.Driver.Inspect(ctx, name)
+}
+
+func (d picky) Result(ctx context.Context, name string) (driver.Result, error) {
+	if err := d.check(name); err != nil {
+		return driver.Result{}, err
+	}
+	return d.Driver.Result(ctx, name)
+}
+
+func TestNameThatCannotBeReadIsNoOutage(t *testing.T) {
+	inShop(t, func(s *shop) {
+		const lock, job = "/lock?store=main&name=why%3F", "/job?store=main&name=why%3F"
+		var fails atomic.Bool
+		d := picky{s.backend.Share(), &fails}
+		s.reopen(d)
+		s.view(3*time.Second, lock, job)
+		s.wants(lock, "why? is free")
+		s.wants(job, "why? has no history")
+
+		fails.Store(true)
+		s.view(10*time.Second, lock, job, "/?q=why%3F")
+		for _, page := range []string{lock, job} {
+			s.wants(page, "why? cannot be read, so its state is not known", "no such key is allowed")
+		}
+		s.wantsMetrics(`pawl_store_up{store="main"} 1`, `pawl_store_locks{store="main"} 0`)
+
+		fails.Store(false)
+		s.view(2*time.Second, lock, job)
+		s.wants(lock, "why? is free")
+		s.wants(job, "why? has no history")
+
+		d.Break(errors.New("connection refused")) // No lock is known that would show this.
+		s.view(2*time.Second, lock)
+		s.wantsMetrics(`pawl_store_up{store="main"} 0`)
+	})
+}
+
+// unlistableJobs is a backend that responds to everything but listings of jobs while it is told so.
+type unlistableJobs unlistable
+
+func (d unlistableJobs) ListResults(ctx context.Context, prefix string) iter.Seq2[driver.Result, error] {
+	if d.fails.Load() {
+		time.Sleep(250 * time.Millisecond) // so that it ends between two polls
+		return func(yield func(driver.Result, error) bool) { yield(driver.Result{}, errors.New("no SCAN")) }
+	}
+	return d.Driver.ListResults(ctx, prefix)
+}
+
+func TestJobThatTheListingMissesIsNotCurrent(t *testing.T) {
+	inShop(t, func(s *shop) {
+		var fails atomic.Bool
+		s.reopen(unlistableJobs{s.backend.Share(), &fails})
+		defer s.hourly("report", failing)()
+		time.Sleep(3 * time.Second)
+		s.wants("/", "reportfailing")
+
+		fails.Store(true)
+		time.Sleep(3 * time.Second)
+		s.wants("/", "reportnot known", "no SCAN")
+		s.view(2*time.Second, reportPage)
+		for range 100 { // Its own page reads it, whatever the listings do.
+			s.wants(reportPage, "report is failing")
+			time.Sleep(100 * time.Millisecond)
+		}
+	})
+}

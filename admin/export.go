@@ -182,7 +182,7 @@ func (p *Page) metrics(w http.ResponseWriter) {
 	gauge("pawl_store_jobs_unread", "Whether the backend responds, but some of its jobs cannot be read.",
 		func(s *watch.Backend) (float64, bool) {
 			st := v.States[s]
-			return oneIf(st.Err == nil && st.JobsUnread != nil), !st.ListsJobs()
+			return oneIf(st.Err == nil && st.Jobs.Err != nil), !st.ListsJobs()
 		})
 	writeJobMetrics(w, v)
 }

@@ -136,9 +136,9 @@ func (s *pageData) fresh() g.Node {
 // unread says that a backend which responds has locks that the list lacks.
 func (s *pageData) unread(x *watch.Backend) g.Node {
 	st := s.States[x]
-	return when(st.Unread != nil && st.Err == nil && s.kind == overview, func() g.Node {
+	return when(st.Locks.Err != nil && st.Err == nil && s.kind == overview, func() g.Node {
 		return el("section", class("failure"), attr("role", "alert"),
-			el("h2", text(x.Name+": some locks cannot be read")), el("dl", fact("Error", fullError(st.Unread.Error()))))
+			el("h2", text(x.Name+": some locks cannot be read")), el("dl", fact("Error", fullError(st.Locks.Err.Error()))))
 	})
 }
 

@@ -32,7 +32,7 @@ func (s *pageData) jobSummary() g.Node {
 		body = el("div", s.notKnown())
 	case !s.Current:
 		kind += " stale"
-		old := s.asOf(s.Read)
+		old := s.asOf(s.Read.At)
 		body = nodes{el("div", s.notKnown(), el("p", text("At that time it was "+j.State())), old.jobPresent(j)), old.jobPast(j)}
 	case j == nil:
 		body = el("div", el("h1", name, text(" has no history")),

@@ -103,8 +103,8 @@ func (s *pageData) job(j watch.Job) g.Node {
 		kind += " slow"
 	}
 	if s.IsStale(&j) {
-		s = s.asOf(j.ReadAt())
-		kind, state, details = "stale", "not known", text("it was "+j.State()+" at "+s.Clock(j.ReadAt()))
+		s = s.asOf(j.Reading().At)
+		kind, state, details = "stale", "not known", text("it was "+j.State()+" at "+s.Clock(j.Reading().At))
 	}
 	return el("tr", class(kind),
 		el("td", class("job"), s.nameLink(jobLink("job", &j), j.Name)),
@@ -229,9 +229,9 @@ func runTime(r *pawl.JobRun) string {
 // jobsUnread says that the jobs of a backend which responds are missing or out of date.
 func (s *pageData) jobsUnread(x *watch.Backend) g.Node {
 	st := s.States[x]
-	return when(st.JobsUnread != nil && st.Err == nil && s.kind != oneLock, func() g.Node {
+	return when(st.Jobs.Err != nil && st.Err == nil && s.kind != oneLock, func() g.Node {
 		return el("section", class("failure"), attr("role", "alert"),
-			el("h2", text(x.Name+": some jobs cannot be read")), el("dl", fact("Error", fullError(st.JobsUnread.Error()))))
+			el("h2", text(x.Name+": some jobs cannot be read")), el("dl", fact("Error", fullError(st.Jobs.Err.Error()))))
 	})
 }
 

@@ -51,9 +51,9 @@ type pageData struct {
 
 	FoundJobs []watch.Job // all that match, in the order of Jobs
 
-	Name      string    // of one lock or job
-	Read      time.Time // when that was last read; zero: not yet
-	Current   bool      // Row or Job is its present state, also if nil
+	Name      string        // of one lock or job
+	Read      watch.Reading // of that
+	Current   bool          // Row or Job is its present state, also if nil
 	Row       *watch.Row
 	Past      []watch.Past
 	HoldID    string      // of the hold to force-release
@@ -101,7 +101,7 @@ func (s *pageData) findLock() {
 	s.Read = s.Backend.LastRead(s.Name) // This is first, since a poll may end between the two calls.
 	s.Row, s.Past = s.Find(s.Backend, s.Name), s.Backend.Past(s.Name)
 	if s.Row != nil {
-		s.Read = s.Row.Seen
+		s.Read = s.Row.Reading()
 	}
 	s.Current = s.States[s.Backend].Current(s.Read)
 }
@@ -111,9 +111,9 @@ func (s *pageData) findJob() {
 	s.Read = s.Backend.LastJobRead(s.Name)
 	s.Job = s.Backend.Job(s.Name)
 	if s.Job != nil {
-		s.Read = s.Job.ReadAt()
+		s.Read = s.Job.Reading()
 	}
-	s.Current = s.States[s.Backend].CurrentJob(s.Read)
+	s.Current = s.States[s.Backend].Current(s.Read)
 }
 
 // hasSeveralBackends reports whether a name alone may be ambiguous.

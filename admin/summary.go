@@ -85,11 +85,14 @@ func (s *pageData) notKnown() g.Node {
 	switch {
 	case s.States[s.Backend].Err != nil:
 		return el("h1", text(s.Backend.Name+" cannot be read, so the state of "), name, text(" is not known"),
-			text(s.lastReading(s.Read)))
-	case s.Read.IsZero():
+			text(s.lastReading(s.Read.At)))
+	case s.Read.Err != nil:
+		return nodes{el("h1", name, text(" cannot be read, so its state is not known"+s.lastReading(s.Read.At))),
+			el("p", fullError(s.Read.Err.Error()))}
+	case s.Read.At.IsZero():
 		return el("h1", text("Reading "), name)
 	}
-	return el("h1", text("The state of "), name, text(" is not known"+s.lastReading(s.Read)))
+	return el("h1", text("The state of "), name, text(" is not known"+s.lastReading(s.Read.At)))
 }
 
 // lastReading returns a sentence that follows a headline, or "" if nothing was ever read.
@@ -103,7 +106,7 @@ func (s *pageData) lastReading(at time.Time) string {
 // lastKnownHolders says who held the lock at its last reading.
 func (s *pageData) lastKnownHolders() g.Node {
 	switch {
-	case s.Read.IsZero():
+	case s.Read.At.IsZero():
 		return none()
 	case s.Row == nil || len(s.Row.Holds) == 0:
 		return el("p", text("At that time it had no holder"))

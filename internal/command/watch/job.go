@@ -25,6 +25,7 @@ type Job struct {
 
 	whyFailing string // "" if the last run shows it
 	read       time.Time
+	unread     error     // why a later attempt to read it has failed
 	noticed    time.Time // when a Board first read Last as ended; zero if it may have ended long before
 }
 

@@ -2,7 +2,6 @@ package watch
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/pawl-lock/pawl"
@@ -74,24 +73,5 @@ func TestHungJobWithoutHistoryIsStuck(t *testing.T) {
 		if got := board.snapshot(now).Stuck; got != c.stuck {
 			t.Errorf("after %v with %d histories, %d locks are stuck, want %d", c.running, len(c.jobs), got, c.stuck)
 		}
-	}
-}
-
-// Otherwise a backend that fails one poll a minute would never let the alert of a job fire.
-func TestOnlyAnOutageOutdatesAJob(t *testing.T) {
-	for failing, current := range map[time.Duration]bool{time.Second: true, pollTimeout: false} {
-		synctest.Test(t, func(t *testing.T) {
-			s, read := &Backend{}, time.Now()
-			s.recordResult(nil)
-			time.Sleep(failing)
-			s.recordResult(pawl.ErrUnavailable)
-			if s.State().CurrentJob(read) {
-				t.Error("a job is current while the backend fails")
-			}
-			s.recordResult(nil)
-			if got := s.State().CurrentJob(read); got != current {
-				t.Errorf("after a failure of %v, the job is current: %v", failing, got)
-			}
-		})
 	}
 }

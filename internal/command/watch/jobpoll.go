@@ -35,22 +35,24 @@ func (s *Backend) listJobs(ctx context.Context) (n int, err error) {
 		unread = nil
 	}
 	s.mu.Lock()
-	s.recordJobListing(began, unread)
-	known := slices.Collect(maps.Keys(s.jobs))
+	s.state.Jobs = listingOf(began, unread)
+	known, polled := slices.Collect(maps.Keys(s.jobs)), maps.Clone(s.wantedJobs)
 	s.mu.Unlock()
 	for _, name := range known {
-		switch {
+		switch _, isPolled := polled[name]; {
 		case found[name]:
 		case unread == nil:
 			s.recordJob(pawl.Job{Name: name}, began)
 		case errors.Is(unread, driverkit.ErrIncomplete): // Only a read tells whether the job was deleted.
 			s.ReadJob(ctx, name)
+		case !isPolled:
+			s.recordUnreadJob(name, unread)
 		}
 	}
 	return len(found), err
 }
 
-// pollJobs reads the jobs that users are viewing. The other loops report failures.
+// pollJobs reads the jobs that users are viewing.
 func (s *Backend) pollJobs(ctx context.Context) {
 	for task.Sleep(ctx, pollInterval) {
 		s.mu.Lock()
@@ -70,6 +72,7 @@ func (s *Backend) ReadJob(ctx context.Context, name string) error {
 	began := time.Now()
 	history, err := s.Client.Job(ctx, name)
 	if err != nil && !errors.Is(err, errors.ErrUnsupported) {
+		s.recordUnreadJob(name, err)
 		return err
 	}
 	history.Name = name
@@ -77,13 +80,24 @@ func (s *Backend) ReadJob(ctx context.Context, name string) error {
 	return nil
 }
 
+// recordUnreadJob records a failure to read a job.
+func (s *Backend) recordUnreadJob(name string, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	recordUnread(s.wantedJobs, name, err)
+	if j, ok := s.jobs[name]; ok {
+		j.unread = causeOf(err)
+		s.jobs[name] = j
+	}
+}
+
 // recordJob stores the result of a read that began at the given time, unless that of a later one is known.
 func (s *Backend) recordJob(history pawl.Job, read time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	name := history.Name
-	if w, ok := s.wantedJobs[name]; ok && read.After(w.read) {
-		s.wantedJobs[name] = interest{at: w.at, read: read}
+	if w, ok := s.wantedJobs[name]; ok && read.After(w.read.At) {
+		s.wantedJobs[name] = interest{at: w.at, read: Reading{At: read}}
 	}
 	switch {
 	case s.jobs[name].read.After(read):
@@ -99,7 +113,7 @@ func (s *Backend) recordJob(history pawl.Job, read time.Time) {
 // whenNoticed returns Job.noticed for a history that has just been read. The caller holds s.mu.
 func (s *Backend) whenNoticed(history pawl.Job, read time.Time) time.Time {
 	switch old, isKnown := s.jobs[history.Name]; {
-	case !isKnown && !s.state.JobsListed, history.Last == nil:
+	case !isKnown && !s.state.Current(s.state.Jobs), history.Last == nil:
 		return time.Time{}
 	case old.Last != nil && old.Last.Started.Equal(history.Last.Started):
 		return old.noticed
@@ -121,8 +135,8 @@ func (s *Backend) Job(name string) *Job {
 	return &j
 }
 
-// LastJobRead returns when a viewed job was last read, or zero. If Job returns nil, it had no history then.
-func (s *Backend) LastJobRead(name string) time.Time {
+// LastJobRead returns the reading of a viewed job. If Job returns nil, it had no history then.
+func (s *Backend) LastJobRead(name string) Reading {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.wantedJobs[name].read

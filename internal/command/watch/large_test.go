@@ -51,7 +51,7 @@ func TestListingLastsWhileTheBackendResponds(t *testing.T) {
 			defer board.Close()
 
 			time.Sleep(301 * time.Second)
-			if st := s.State(); st.Listed != wantListed || (st.JobsUnread == nil) != wantListed {
+			if st := s.State(); st.Listed() != wantListed || (st.Jobs.Err == nil) != wantListed {
 				t.Errorf("with %v for each page, the state is %+v", perPage, st)
 			}
 		})

@@ -79,7 +79,7 @@ func (s *Backend) record(i pawl.Info, began, now time.Time) {
 		return
 	}
 	if w, ok := s.wanted[i.Name]; ok {
-		s.wanted[i.Name] = interest{w.at, now}
+		s.wanted[i.Name] = interest{w.at, Reading{At: now}}
 	}
 	old := s.locks[i.Name]
 	if old != nil {

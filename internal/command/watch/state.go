@@ -2,8 +2,8 @@ package watch
 
 // This file decides what is current. The pages, pawl top, the JSON and the metrics all follow it.
 //
-// A reading is current if its backend responds, and has not failed since. That applies to a lock, to a job, and to a
-// listing, without which nothing can be said about all locks. So after an outage, each is unknown until it is read again.
+// One rule applies to a lock, to a job, and to a listing, without which nothing can be said about all of them: see
+// State.Current. So after an outage, each is unknown until it is read again.
 
 import (
 	"cmp"
@@ -13,56 +13,62 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 )
+
+// Reading says how recent the knowledge of a lock, a job or a listing is.
+type Reading struct {
+	At  time.Time // when it was last read; zero: not yet
+	Err error     // why the latest attempt has not read it, or not all of it
+}
 
 // State is the health of a backend.
 type State struct {
 	LastSuccess time.Time // its latest successful poll; zero: none yet
 	Err         error     // the latest error since then
-	Listed      bool      // a listing has ended since the latest error
-	Unread      error     // why its latest listing has left out some or all names, or nil
-	JobsListed  bool      // all jobs were listed since the latest error
-	JobsUnread  error     // why its latest listing of jobs has left out some or all, or nil
+	Locks, Jobs Reading   // the latest listings. At is when one began, and zero if it has ended early
 
-	failed     time.Time // when a poll last failed
-	jobsFailed time.Time // the end of the last outage, or when the latest listing of jobs that left some out began
+	failed time.Time // when a poll last failed
+	outage time.Time // the same, but only once the polls have not succeeded for pollTimeout
 }
 
 // Available reports whether the backend responds.
 func (st State) Available() bool { return st.Err == nil && !st.LastSuccess.IsZero() }
 
-// Current reports whether a reading of a lock may be shown as its present state. The zero time stands for no reading.
-func (st State) Current(read time.Time) bool { return st.Err == nil && read.After(st.failed) }
-
-// CurrentJob is Current for a job, which only the listings keep up to date unless it is viewed. Those are seconds or
-// minutes apart, so a failure that is shorter than pollTimeout does not outdate them.
-func (st State) CurrentJob(read time.Time) bool {
-	return st.Err == nil && !read.IsZero() && !read.Before(st.jobsFailed)
+// Current reports whether r may be shown as the present state: the backend responds, the latest attempt to read has
+// succeeded, and there was no outage since. A shorter failure outdates nothing. Listings may be minutes apart, so one
+// failed poll a minute would otherwise keep the alerts from firing.
+func (st State) Current(r Reading) bool {
+	return st.Err == nil && r.Err == nil && r.At.After(st.outage)
 }
 
-// IsStale reports whether j is only the last known state of a job.
-func (v *View) IsStale(j *Job) bool { return !v.States[j.Backend].CurrentJob(j.read) }
+// Reading returns how recent l is. A failure to read a known lock is one of its backend.
+func (l *Lock) Reading() Reading { return Reading{At: l.Seen} }
 
-// ReadAt returns when the job was read.
-func (j *Job) ReadAt() time.Time { return j.read }
+// Reading returns how recent j is.
+func (j *Job) Reading() Reading { return Reading{At: j.read, Err: j.unread} }
+
+// IsStale reports whether j is only the last known state of a job.
+func (v *View) IsStale(j *Job) bool { return !v.States[j.Backend].Current(j.Reading()) }
 
 var errListing = errors.New("the listing is not finished")
 
-// LocksMissing returns why the current rows may not be all locks of the backend, or nil if they are.
-func (st State) LocksMissing() error {
-	if st.Listed {
-		return cmp.Or(st.Err, st.Unread)
+// missing returns why the entries of a listing may not be all that the backend has, or nil if they are.
+func (st State) missing(listing Reading) error {
+	if st.Current(listing) {
+		return nil
 	}
-	return cmp.Or(st.Err, st.Unread, errListing)
+	return cmp.Or(st.Err, listing.Err, errListing)
 }
 
+// LocksMissing returns why the current rows may not be all locks of the backend, or nil if they are.
+func (st State) LocksMissing() error { return st.missing(st.Locks) }
+
 // JobsMissing is LocksMissing for the jobs.
-func (st State) JobsMissing() error {
-	if st.JobsListed {
-		return st.Err
-	}
-	return cmp.Or(st.Err, st.JobsUnread, errListing)
-}
+func (st State) JobsMissing() error { return st.missing(st.Jobs) }
+
+// Listed reports whether the listing of locks is current, apart from any entries that cannot be read.
+func (st State) Listed() bool { return st.Current(Reading{At: st.Locks.At}) }
 
 // ListsJobs reports whether the jobs are missing only because their listing is not finished.
 func (st State) ListsJobs() bool { return st.JobsMissing() == errListing }
@@ -91,7 +97,7 @@ func (v *View) Held(s *Backend) string {
 		return fmt.Sprint(n, " held")
 	case n > 0:
 		return fmt.Sprint("at least ", n, " held")
-	case st.Unread != nil:
+	case st.Locks.Err != nil:
 		return "not fully read"
 	}
 	return "listing"
@@ -110,9 +116,9 @@ func (v *View) Doubt() string {
 		case st.Err != nil:
 		case holdBack != nil:
 			return s.Name + " grants no locks for another " + Short(holdBack.Until.Until())
-		case st.Unread != nil:
+		case st.Locks.Err != nil:
 			return "Not all locks in " + s.Name + " can be read"
-		case !st.Listed:
+		case !st.Listed():
 			return "Listing the locks in " + s.Name
 		}
 	}
@@ -126,55 +132,50 @@ func (s *Backend) State() State {
 	return s.stateAt(time.Now())
 }
 
-var errNoResponse = fmt.Errorf("no response within %s", Short(pollTimeout))
-
 // stateAt also notices a poll that outlasts its timeout, as on a file system that hangs. The caller holds s.mu.
 func (s *Backend) stateAt(now time.Time) State {
 	st := s.state
 	if st.Available() && now.Sub(st.LastSuccess) > 2*pollTimeout {
-		st.Err = errNoResponse
+		st.Err, st.failed, st.outage = errNoResponse, now, now
 	}
 	return st
 }
 
-// recordResult records how a poll has ended.
+// recordResult records how a poll has ended. Only the polls tell whether the backend responds.
 func (s *Backend) recordResult(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	now := time.Now()
+	s.state = s.stateAt(now)
 	st := &s.state
 	if err != nil {
-		st.Err, st.failed = causeOf(err), time.Now()
-		st.Listed = false
-		if st.failed.Sub(st.LastSuccess) >= pollTimeout {
-			st.JobsListed, st.jobsFailed = false, st.failed.Add(1)
+		st.Err, st.failed = causeOf(err), now
+		if now.Sub(st.LastSuccess) >= pollTimeout {
+			st.outage = now
 		}
 		return
 	}
 
-	if st.Err != nil { // The errors of the listings were those of the outage.
-		st.JobsUnread = nil
-		if !st.Listed {
-			st.Unread = nil
+	for _, listing := range []*Reading{&st.Locks, &st.Jobs} {
+		if st.Err != nil && listing.At.IsZero() { // Its error was that of the backend.
+			listing.Err = nil
 		}
 	}
-	st.Err, st.LastSuccess = nil, time.Now()
+	st.Err, st.LastSuccess = nil, now
 }
 
-// recordFailedListing records a listing that has ended early. Only the polls tell whether the backend responds.
-func (s *Backend) recordFailedListing(err error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.state.Listed, s.state.Unread = false, causeOf(err)
-}
-
-// recordJobListing records how a listing of jobs has ended. The caller holds s.mu.
-func (s *Backend) recordJobListing(began time.Time, unread error) {
-	isCurrent := !began.Before(s.state.jobsFailed) // The jobs of a listing that began before the end of an outage are not.
-	s.state.JobsListed, s.state.JobsUnread = unread == nil && isCurrent, unread
-	if unread != nil && began.After(s.state.jobsFailed) {
-		s.state.jobsFailed = began
+// listingOf returns the reading of a listing that has ended with err, which may be nil.
+func listingOf(began time.Time, err error) Reading {
+	switch {
+	case err == nil:
+		return Reading{At: began}
+	case errors.Is(err, driverkit.ErrIncomplete) && driverkit.IsAboutOneEntry(err): // It has all other entries.
+		return Reading{At: began, Err: causeOf(err)}
 	}
+	return Reading{Err: causeOf(err)}
 }
+
+var errNoResponse = fmt.Errorf("no response within %s", Short(pollTimeout))
 
 // causeOf returns the error of a read without the name of its lock.
 func causeOf(err error) error {

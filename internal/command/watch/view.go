@@ -221,7 +221,7 @@ func (l *Lock) stuckAfter() time.Duration {
 
 // judge assesses whether a lock needs attention.
 func (v *View) judge(l *Lock) Row {
-	if !v.States[l.Backend].Current(l.Seen) {
+	if !v.States[l.Backend].Current(l.Reading()) {
 		return Row{Lock: l, Stale: true, Remark: Remark{Text: "unknown since " + Clock(l.Seen, v.At)}}
 	}
 

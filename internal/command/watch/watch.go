@@ -4,7 +4,6 @@ package watch
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -85,22 +84,32 @@ type Backend struct {
 // interest is a name that a user is viewing.
 type interest struct {
 	at   time.Time // when it was last viewed
-	read time.Time // when it was last read; zero: not since it was first viewed
+	read Reading   // since it was first viewed
+}
+
+// recordUnread records a failure to read a name, if that is being viewed.
+func recordUnread(wanted map[string]interest, name string, err error) {
+	if w, ok := wanted[name]; ok {
+		w.read.Err = causeOf(err)
+		wanted[name] = w
+	}
 }
 
 // pollLoop polls the known names.
 func (s *Backend) pollLoop(ctx context.Context) {
 	for {
 		began := time.Now()
-		s.poll(ctx, s.selectNames(began))
+		known, others := s.selectNames(began)
+		s.poll(ctx, known, others)
 		if !task.Sleep(ctx, max(pollInterval-time.Since(began), pollInterval/2)) {
 			return
 		}
 	}
 }
 
-// selectNames picks the names for one poll: those that are viewed or waited for, then the least recently read.
-func (s *Backend) selectNames(now time.Time) []string {
+// selectNames picks the names for one poll: those that are viewed or waited for, then the least recently read. The
+// others are viewed, but are not known to be locks.
+func (s *Backend) selectNames(now time.Time) (known, others []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	type candidate struct {
@@ -129,21 +138,38 @@ func (s *Backend) selectNames(now time.Time) []string {
 		})
 		all = all[:maxNamesPerPoll]
 	}
-	names := []string{"pawl"} // without any, a dummy name shows whether the backend responds
-	for i, c := range all {
-		names = append(names[:i], c.name)
+	for _, c := range all {
+		if s.locks[c.name] != nil {
+			known = append(known, c.name)
+		} else {
+			others = append(others, c.name)
+		}
 	}
-	return names
+	if len(known) == 0 {
+		known = []string{"pawl"} // A dummy name shows whether the backend responds.
+	}
+	return known, others
 }
 
-// poll reads names concurrently, so that a backend can batch the requests.
-func (s *Backend) poll(ctx context.Context, names []string) {
+// poll reads names concurrently, so that a backend can batch the requests. Only the known ones tell whether it responds.
+// A user may have typed any other name, also one that the backend refuses.
+func (s *Backend) poll(ctx context.Context, known, others []string) {
 	ctx, stop := context.WithTimeout(ctx, pollTimeout)
 	defer stop()
 	var wg sync.WaitGroup
+	for _, name := range others {
+		wg.Go(func() {
+			if err := s.ReadLock(ctx, name); err != nil {
+				s.mu.Lock()
+				defer s.mu.Unlock()
+				recordUnread(s.wanted, name, err)
+			}
+		})
+	}
+
 	var mu sync.Mutex
 	var failed error
-	for _, name := range names {
+	for _, name := range known {
 		wg.Go(func() {
 			err := s.ReadLock(ctx, name)
 			if err == nil {
@@ -184,28 +210,27 @@ func (s *Backend) list(ctx context.Context) (n int, err error) {
 	defer stop()
 	began := time.Now()
 	found := map[string]bool{}
-	var unread error
-	for i, err := range s.Client.List(ctx, s.Prefix) {
-		if errors.Is(err, driverkit.ErrIncomplete) && driverkit.IsAboutOneEntry(err) { // The backend works.
-			unread = err
+	for i, failure := range s.Client.List(ctx, s.Prefix) {
+		if failure != nil {
+			err = failure
 			break
-		}
-		if err != nil {
-			s.recordFailedListing(err)
-			return 0, err
 		}
 		found[i.Name] = true
 		s.record(i, began, time.Now())
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.state.Locks = listingOf(began, err)
+	if s.state.Locks.At.IsZero() {
+		return 0, err
+	}
 	for name, l := range s.locks {
-		if unread == nil && !found[name] && l.Seen.Before(began) {
+		if err == nil && !found[name] && l.Seen.Before(began) {
 			s.recordEnded(l, nil, time.Now())
 			delete(s.locks, name)
 		}
 	}
-	s.state.Listed, s.state.Unread = true, unread
 	return len(found), nil
 }
 
@@ -220,8 +245,8 @@ func (s *Backend) Want(names ...string) {
 	}
 }
 
-// LastRead returns when a wanted name was last read, or zero. If it is not shown, it was free then.
-func (s *Backend) LastRead(name string) time.Time {
+// LastRead returns the reading of a wanted name. If it is not shown, it was free then.
+func (s *Backend) LastRead(name string) Reading {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.wanted[name].read

@@ -42,9 +42,9 @@ each one that needs a password.`,
 				failed := g.awaitListing(ctx, board)
 				for _, s := range board.Backends {
 					switch st := s.State(); {
-					case st.Listed && st.Unread != nil:
-						failed = &failure{code: backendFailure(s.Name, st.Unread).code}
-					case st.Listed && board.View().Counts[s] == 0:
+					case st.Listed() && st.Locks.Err != nil:
+						failed = &failure{code: backendFailure(s.Name, st.Locks.Err).code}
+					case st.Listed() && board.View().Counts[s] == 0:
 						g.log.note("no locks in %s", s.URL)
 					}
 				}
@@ -96,13 +96,13 @@ func (g *globals) awaitListing(ctx context.Context, b *watch.Board) (failed erro
 	for _, s := range b.Backends {
 		for {
 			st := s.State()
-			if st.Listed && st.Unread != nil {
-				g.log.fail(backendFailure(s.Name, st.Unread))
+			if st.Listed() && st.Locks.Err != nil {
+				g.log.fail(backendFailure(s.Name, st.Locks.Err))
 			}
-			if st.Listed {
+			if st.Listed() {
 				break
 			}
-			if err := cmp.Or(st.Err, st.Unread); err != nil {
+			if err := cmp.Or(st.Err, st.Locks.Err); err != nil {
 				f := backendFailure(s.Name, err)
 				g.log.fail(f) // now, since the other backends are still shown
 				failed = &failure{code: f.code}

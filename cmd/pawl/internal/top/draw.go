@@ -67,7 +67,7 @@ func (t *top) draw(width, height int) []string {
 	for _, b := range t.view.Backends {
 		if st := t.view.States[b]; st.Err != nil {
 			s.wrap(red, "", fmt.Sprintf("%s: %s: %v", b.Name, st.Summary(), st.Err))
-		} else if err := cmp.Or(st.Unread, st.JobsUnread); err != nil {
+		} else if err := cmp.Or(st.Locks.Err, st.Jobs.Err); err != nil {
 			s.wrap(red, "", fmt.Sprintf("%s: %v", b.Name, err))
 		}
 	}
