@@ -125,7 +125,7 @@ func TestSaysWhatIsStuck(t *testing.T) {
 		s.wants("/", "settle:eu is stuck, with 1 waiting", "Since3 min, from", "Usually held for 12 s",
 			"Not yet. It is alive, renewed", "Longest wait: 5 s", "usually held 12 s",
 			"Check whether it waits for something else, such as a database row. If not, stop pid")
-		s.wants("/lock?store=main&name=settle:eu", "is stuck, with 1 waiting", "earlier3 holds", "12 sreleased",
+		s.wants("/lock?store=main&name=settle:eu", "is stuck, with 1 waiting", "earlier3 holds", "12 sended",
 			"pawl unlock --token "+fmt.Sprint(l.Token())+" settle:eu")
 		other.Close()
 		l.Unlock()

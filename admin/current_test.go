@@ -194,7 +194,7 @@ func TestDurationsAreRoundedToTheNearest(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(3*time.Minute - time.Second)
-		s.wants("/lock?store=main&name=stock", "Since3 min", "TTL3 h, 3 h left", fmt.Sprint(l.Token()))
+		s.wants("/lock?store=main&name=stock", "Since3 min", "TTL3 h or more (estimated), 3 h left", fmt.Sprint(l.Token()))
 	})
 }
 

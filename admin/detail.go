@@ -84,7 +84,7 @@ func (s *pageData) queue() g.Node {
 		if shared {
 			holder = s.oneOfSeveral(&s.Row.Holds[i])
 		}
-		body = append(body, row(attrs, "holder", holder, s.Ago(b.Who.Since), rect(b, 5, 20, class("has"))))
+		body = append(body, row(attrs, "holder", holder, s.HeldFor(&s.Row.Holds[i]), rect(b, 5, 20, class("has"))))
 	}
 	for i, w := range s.Row.Queue {
 		body = append(body, row(none(), fmt.Sprint(i+1), who(w), s.Ago(w.Since),

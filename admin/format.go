@@ -233,9 +233,14 @@ func (s *pageData) History() []watch.Past {
 	return past[:min(len(past), 10)]
 }
 
+// HeldFor returns the age of a hold, for a table.
+func (s *pageData) HeldFor(h *watch.Hold) g.Node {
+	return nodes{when(h.About, func() g.Node { return text("≥ ") }), s.Ago(h.Since)}
+}
+
 // Took returns how long an ended hold lasted.
 func (s *pageData) Took(p watch.Past) g.Node {
-	if p.About {
+	if p.IsLowerBound() {
 		return nodes{text("≥ "), s.Span(p.Till.Sub(p.From))}
 	}
 	return s.HoldTime(p.Till.Sub(p.From))

@@ -231,7 +231,7 @@ func (s *pageData) row(r watch.Row) g.Node {
 	}
 	who, age, lease, token := nodes{text("nobody")}, none(), none(), ""
 	if h := r.Oldest(); h != nil {
-		who, age = nodes{bold(watch.Who(h.Holder)), text(" " + watch.Where(h.Holder)), note(h.Holder)}, s.Ago(h.Since)
+		who, age = nodes{bold(watch.Who(h.Holder)), text(" " + watch.Where(h.Holder)), note(h.Holder)}, s.HeldFor(h)
 		if len(r.Holds) > 1 {
 			who = nodes{bold(r.SharedBy()), text(" " + s.Hosts(r.Lock))}
 		}

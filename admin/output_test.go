@@ -237,6 +237,6 @@ func TestShortHoldsAreUnderASecond(t *testing.T) {
 			}
 		})()
 		time.Sleep(10 * time.Second)
-		s.wants("/lock?store=main&name=stock", "Usually held for under 1 s", "under 1 sreleased")
+		s.wants("/lock?store=main&name=stock", "Usually held for under 1 s", "under 1 sended")
 	})
 }

@@ -169,7 +169,7 @@ func (s *pageData) idleSummary() nodes {
 	rest := nodes{}
 	if s.Last != nil {
 		rest = nodes{text(" The last lock was "), code(watch.Abbreviate(s.Last.Name)),
-			text(", " + watch.Plain(s.Last.End) + " "), s.Ago(s.Last.Till), text(" ago")}
+			text(", " + s.Last.End + " "), when(s.Last.Unseen, func() g.Node { return text("at most ") }), s.Ago(s.Last.Till), text(" ago")}
 	}
 	out := say("Nothing is held"+in, s.Available()+available, rest...)
 	if len(s.Jobs) > 0 {
@@ -306,7 +306,7 @@ func (s *pageData) details(r *watch.Row) g.Node {
 		case h.Until.IsZero():
 			out = append(out, fact("TTL", text("as long as its session")))
 		default:
-			out = append(out, fact("TTL", text(watch.Short(h.Lease)+", "), s.Left(h.Until), text(" left")))
+			out = append(out, fact("TTL", text(watch.Short(h.Lease)+" or more (estimated), "), s.Left(h.Until), text(" left")))
 		}
 	}
 	return el("dl", out...)

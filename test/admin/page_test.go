@@ -183,7 +183,7 @@ func TestStates(t *testing.T) {
 		"never expires",
 		"not renewed, free in")
 	lock := url + "lock?store=redis-main&name=checkout%3Asettle%3Aeu"
-	see(t, ctx, "lock", lock, "is stuck, with 9 waiting", "holderbilling-worker pay-07", "Previous holders", "released",
+	see(t, ctx, "lock", lock, "is stuck, with 9 waiting", "holderbilling-worker pay-07", "Previous holders", "ended",
 		fmt.Sprintf("pawl unlock --backend redis://redis-main --token %d checkout:settle:eu", h.Token))
 	see(t, ctx, "break", strings.Replace(lock, "lock?", "break?", 1)+"&hold="+h.ID,
 		"Force-release checkout:settle:eu in redis-main?", "payments-api on pay-01, pid 8090 gets the lock at once", "both may write")

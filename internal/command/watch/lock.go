@@ -32,7 +32,7 @@ type Hold struct {
 	pawl.Holder               // Since is never zero
 	About       bool          // it may have begun before Since
 	Until       time.Time     // when it expires unless renewed; zero: not known, or never
-	Lease       time.Duration // an estimate of its TTL, for display
+	Lease       time.Duration // an estimate of its TTL, which may be longer
 	Renewed     time.Time     // when a renewal was last observed; zero: not yet
 
 	maxRemaining time.Duration // the largest Remaining that was read
@@ -45,15 +45,22 @@ type Past struct {
 	From     time.Time
 	About    bool // it may have begun earlier
 	Till     time.Time
-	End      string // "released", "expired", "ended" if it is not known how, or "force-released by …"
-	released bool
+	Unseen   bool      // it may have ended later: Till is only when it was last seen
+	End      string    // "expired", "force-released by …" if that was done here, and otherwise "ended"
+	abnormal bool      // it is known that its holder has not finished
 	noticed  time.Time // when a read first found it ended
 }
+
+// IsLowerBound reports whether the hold may have lasted longer than from From to Till.
+func (p Past) IsLowerBound() bool { return p.About || p.Unseen }
 
 const (
 	maxHistory    = 20     // ended holds per name
 	maxRemembered = 10_000 // names and clients
 )
+
+// maxReadGap is how far apart two reads of a lock may be for it to count as watched between them.
+const maxReadGap = 3 * pollInterval
 
 // Used returns the number of permits that are taken.
 func (l *Lock) Used() (n int) {
@@ -162,7 +169,7 @@ func (s *Backend) hold(old *Lock, h pawl.Holder, now time.Time) Hold {
 	}
 	out.Lease = max(out.Lease, h.Remaining.Round(time.Second))
 	if out.Since.IsZero() {
-		out.Since, out.About = now, old == nil || now.Sub(old.Seen) > 3*pollInterval
+		out.Since, out.About = now, old == nil || now.Sub(old.Seen) > maxReadGap
 	} else if out.Since.After(now) {
 		out.Since = now
 	}
@@ -207,24 +214,12 @@ func (s *Backend) recordEnded(old *Lock, now []pawl.Holder, at time.Time) {
 		if Kept(h.Holder) || slices.ContainsFunc(now, func(x pawl.Holder) bool { return x.ID == h.ID }) {
 			continue
 		}
-		p := Past{Name: old.Name, Who: h.Holder, From: h.Since, About: h.About,
-			Till: old.Seen.Add(at.Sub(old.Seen) / 2), End: "released", released: true, noticed: at}
-		for _, n := range now { // it ended no later than the next one began
-			// If the hold was young when it was seen, many short ones may lie between the two.
-			isSuccessor := old.Seen.Sub(h.Since) >= pollInterval/4 || n.Since.Before(p.Till)
-			if isSuccessor && n.Since.After(old.Seen) && n.Since.Before(at) {
-				p.Till = n.Since
-			}
-		}
+		p := s.pastOf(old, &h, now, at)
 		if end, ok := s.forced[h.ID]; ok {
-			p.End, p.released = end, false
+			p.End, p.abnormal = end, true
 			delete(s.forced, h.ID)
-		} else if !h.Until.IsZero() && !at.Before(h.Until) {
-			p.End, p.released = "ended", false // it may have been renewed and released since the last read
-			if h.Liveness() == Overdue || at.Sub(old.Seen) <= 3*pollInterval {
-				p.End = "expired"
-			}
 		}
+
 		if s.past[old.Name] == nil && len(s.past) >= maxRemembered {
 			for name := range s.past {
 				delete(s.past, name)
@@ -237,11 +232,39 @@ func (s *Backend) recordEnded(old *Lock, now []pawl.Holder, at time.Time) {
 	}
 }
 
-// usual returns the median duration of the released holds, or 0 if there are too few.
+// pastOf returns what is known of the hold h of old, which a read at the given time has found replaced by the holders
+// now. No backend records how a hold has ended: a release looks like a force-release, or like a loss of data.
+func (s *Backend) pastOf(old *Lock, h *Hold, now []pawl.Holder, at time.Time) Past {
+	liveness, gap := h.Liveness(), at.Sub(old.Seen)
+	p := Past{Name: old.Name, Who: h.Holder, From: h.Since, About: h.About, Till: old.Seen, End: "ended",
+		abnormal: liveness == Overdue, noticed: at}
+
+	// In a large backend, reads are far apart. A gap of 5 s still dates the end of a hold that has lasted for a minute.
+	p.Unseen = s.state.failed.After(old.Seen) || gap > max(maxReadGap, old.Seen.Sub(h.Since)/4)
+	if p.Unseen {
+		return p
+	}
+
+	p.Till = old.Seen.Add(gap / 2)
+	for _, n := range now { // it ended no later than the next one began
+		// If the hold was young when it was seen, many short ones may lie between the two.
+		isSuccessor := old.Seen.Sub(h.Since) >= pollInterval/4 || n.Since.Before(p.Till)
+		if isSuccessor && n.Since.After(old.Seen) && n.Since.Before(at) {
+			p.Till = n.Since
+		}
+	}
+	if (liveness == Overdue || liveness == Detached) && gap <= maxReadGap && !at.Before(h.Until) {
+		p.End, p.abnormal = "expired", true
+	}
+	return p
+}
+
+// usual returns the median duration of the ended holds, or 0 if there are too few. It leaves out those whose duration is
+// not known, and those whose holder is known not to have finished.
 func (s *Backend) usual(name string) time.Duration {
 	var took []time.Duration
 	for _, p := range s.past[name] {
-		if p.released && !p.About {
+		if !p.abnormal && !p.IsLowerBound() {
 			took = append(took, p.Till.Sub(p.From))
 		}
 	}
@@ -290,7 +313,7 @@ func (s *Backend) recordForced(name, id string, began time.Time, end string) {
 	}
 
 	past := slices.Clone(s.past[name]) // Readers may have the old one.
-	past[at].End, past[at].released = end, false
+	past[at].End, past[at].abnormal = end, true
 	s.past[name] = past
 	if s.last.Who.ID == id {
 		s.last = &past[at]

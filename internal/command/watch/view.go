@@ -227,7 +227,7 @@ func (v *View) judge(l *Lock) Row {
 
 	r := Row{Lock: l, Standby: l.Kind == "leader" || v.scheduled[lockKey{l.Backend, l.Name}]}
 	now := v.At
-	if fresh := l.Seen.Add(3 * pollInterval); now.After(fresh) { // nothing is known about the time since the last read
+	if fresh := l.Seen.Add(maxReadGap); now.After(fresh) { // nothing is known about the time since the last read
 		now = fresh
 	}
 	waited, unchanged := time.Duration(0), now.Sub(l.Moved)

@@ -6,7 +6,6 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
@@ -179,6 +178,8 @@ func (t *top) summary(s *screen, r *watch.Row) {
 	style, state := bold, "is held"
 	if r.Severity == watch.Stuck {
 		style, state = red, "is stuck"
+	} else if len(r.Holds) == 0 {
+		state = "is free"
 	}
 	if len(t.view.Backends) > 1 {
 		state += " in " + r.Backend.Name
@@ -222,10 +223,10 @@ func (t *top) summary(s *screen, r *watch.Row) {
 
 // detail lists the holders, the waiters and the earlier holders of one lock. The selected holder is within height.
 func (t *top) detail(s *screen, r *watch.Row, height int) {
-	entry := func(style, role string, h pawl.Holder, d time.Duration, rest string) {
+	entry := func(style, role string, h pawl.Holder, age, rest string) {
 		who := watch.Who(h) + " " + watch.Where(h)
 		width := max(16, min(48, s.width-46))
-		s.add(style, "%-10s %s %7s  %s", role, console.Pad(console.Fit(who, width), width), watch.Short(d), rest)
+		s.add(style, "%-10s %s %8s  %s", role, console.Pad(console.Fit(who, width), width), age, rest)
 	}
 	if r != nil && !r.Stale {
 		selected := t.selectedHolder(r)
@@ -238,14 +239,21 @@ func (t *top) detail(s *screen, r *watch.Row, height int) {
 			if h.Note != "" {
 				rest = "“" + h.Note + "” " + rest
 			}
-			entry(style, role, h.Holder, t.view.At.Sub(h.Since), rest)
+			entry(style, role, h.Holder, heldFor(h, t.view.At), rest)
 		}
 		for i, w := range r.Queue {
-			entry("", fmt.Sprint("waiter ", i+1), w, t.view.At.Sub(w.Since), "")
+			entry("", fmt.Sprint("waiter ", i+1), w, watch.Short(t.view.At.Sub(w.Since)), "")
 		}
 	}
 	for _, p := range slices.Backward(t.store.Past(t.name)) {
-		entry(dim, "earlier", p.Who, p.Till.Sub(p.From), p.Till.Format("15:04:05")+", "+p.End)
+		took, till := watch.Short(p.Till.Sub(p.From)), p.Till.Format("15:04:05")
+		if p.IsLowerBound() {
+			took = "≥" + took
+		}
+		if p.Unseen {
+			till = "after " + till
+		}
+		entry(dim, "earlier", p.Who, took, till+", "+p.End)
 	}
 }
 
@@ -275,8 +283,8 @@ func (t *top) footer(s *screen) {
 	case h != nil:
 		in := " in " + t.store.Name + "?"
 		s.add(bold, "Force-release %s%s", console.Fit(t.name, max(1, s.width-14-console.Width(in))), in)
-		s.add("", "Held by %s for %s", console.Fit(watch.Who(h.Holder)+" "+watch.Where(h.Holder), max(1, s.width-20)),
-			watch.Short(t.view.At.Sub(h.Since)))
+		s.add("", "Held by %s for %s", console.Fit(watch.Who(h.Holder)+" "+watch.Where(h.Holder), max(1, s.width-21)),
+			heldFor(h, t.view.At))
 		if h.Foreign {
 			s.wrap(red, "", watch.DataWarning)
 		}

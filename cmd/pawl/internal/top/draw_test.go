@@ -106,3 +106,19 @@ func TestAttributesNoHoldToAnotherHolder(t *testing.T) {
 		}
 	}
 }
+
+func TestSummaryAndTableStateOnlyWhatIsKnown(t *testing.T) {
+	now := time.Now()
+	undated := watch.Hold{Holder: pawl.Holder{Since: now.Add(-119 * time.Minute)}, About: true}
+	store, s := &watch.Backend{Name: "main"}, &screen{width: 80}
+	row := watch.Row{Lock: &watch.Lock{Backend: store, Name: "stock", Holds: []watch.Hold{undated}}}
+	top := &top{view: &watch.View{At: now, Rows: []watch.Row{row}}}
+	if text := line(columnsFor(top.view, 80), &row, now, 80); !strings.Contains(text, "≥119 min") {
+		t.Errorf("a hold of unknown start is shown as %q", text)
+	}
+
+	top.summary(s, &watch.Row{Lock: &watch.Lock{Backend: store, Name: "stock", Waiters: 2}})
+	if !strings.Contains(s.lines[0], "stock is free, with 2 waiting") {
+		t.Errorf("a lock without a holder is shown as %q", s.lines)
+	}
+}

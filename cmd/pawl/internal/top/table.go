@@ -28,9 +28,9 @@ var columns = []column{
 		return r.Kind
 	}},
 	{"HOLDER", false, 0, 0, holders},
-	{"AGE", true, 7, 0, func(r watch.Row, now time.Time) string {
+	{"AGE", true, 8, 0, func(r watch.Row, now time.Time) string {
 		if h := r.Oldest(); h != nil {
-			return watch.Short(now.Sub(h.Since))
+			return heldFor(h, now)
 		}
 		return ""
 	}},
@@ -89,6 +89,15 @@ func (c column) text(r watch.Row, now time.Time) string {
 		now = r.Seen
 	}
 	return c.cell(r, now)
+}
+
+// heldFor returns the age of a hold, which is a lower bound if the backend does not store its start.
+func heldFor(h *watch.Hold, now time.Time) string {
+	age := watch.Short(now.Sub(h.Since))
+	if h.About {
+		return "≥" + age
+	}
+	return age
 }
 
 func holders(r watch.Row, _ time.Time) string {

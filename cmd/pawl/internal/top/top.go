@@ -207,7 +207,7 @@ func (t *top) move(by int) {
 func (t *top) offerForceRelease() {
 	switch r := t.row(); {
 	case r == nil || len(r.Holds) == 0:
-	case r.Stale:
+	case r.Stale || !t.store.State().Current(r.Reading()): // The view may be frozen.
 		t.message = "Its present state is not known, so it cannot be force-released"
 	case len(r.Holds) > 1 && !t.open:
 		t.open, t.message = true, "It has several holders: select one with j and k, and press b"

@@ -121,3 +121,36 @@ func TestForceReleasesTheSelectedHolderInItsBackend(t *testing.T) {
 		s.after(tokens[25][len(tokens[25])-4:]+"\r", "Force-released pool in redis-prod-eu from worker-25", "worker-0 ×1 and 28 more")
 	})
 }
+
+func TestFrozenScreenOffersNoForceReleaseInAnOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := memlock.New()
+		if _, err := client(t, d.Share()).Mutex("stock").Lock(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		s := watching(t, &watch.Backend{Name: "main", Client: client(t, d)})
+		s.after("", "stock")
+		s.after("fb", "FROZEN", "to confirm")
+		d.Break(errors.New("connection refused"))
+		s.after("\x1b", "FROZEN")
+		s.after("b", "cannot be force-released", "!to confirm")
+	})
+}
+
+func TestEndInAnOutageIsNotDated(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := memlock.New()
+		lease, err := client(t, d.Share()).Mutex("stock").Lock(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		s := watching(t, &watch.Backend{Name: "main", Client: client(t, d)})
+		time.Sleep(500 * time.Millisecond)
+		s.after("", "stock")
+		d.Break(errors.New("connection refused"))
+		s.after("\r", "is not known")
+		lease.Unlock()
+		d.Break(nil)
+		s.after("", "≥6 s  after 00:00:06, ended", "!released")
+	})
+}
