@@ -2,6 +2,7 @@ package cli
 
 import (
 	"log/slog"
+	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
@@ -33,7 +34,7 @@ func TestAuthFileAsPeopleSaveIt(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if users := f.users(); users["ann"] != string(hash) || users["bob"] != string(hash) {
+		if users := f.read().users; users["ann"] != string(hash) || users["bob"] != string(hash) {
 			t.Errorf("%q is read as %q", text, users)
 		}
 	}
@@ -86,23 +87,148 @@ func TestLoginsFollowTheirFile(t *testing.T) {
 		want("at first", "ann:a bob:b", "")
 		for n := 1; n < len(bob)-1; n++ {
 			write(ann + bob + newBob[:n])
-			want("half written", "ann:a bob:b", "half written")
+			want("half written", "ann:a bob:b", "line 3")
 			write(ann + bob)
 			want("restored", "ann:a bob:b", "")
 		}
 		os.Remove(file)
-		want("missing", "ann:a bob:b", "the earlier users still count")
+		want("missing", "", "nobody can log in until the file is restored")
 
 		write("")
-		time.AfterFunc(rewriteTime/2, func() { write(ann + newBob) })
+		time.AfterFunc(settleTime/2, func() { write(ann + newBob) })
 		want("rewritten in place, with a new password", "ann:a bob:new", "")
 		write(ann + "eve:$apr1$md5\n")
 		want("a user is removed beside an invalid line", "ann:a", "line 2")
+		write(ann + strings.TrimSpace(bob))
+		want("a valid last line has no newline", "ann:a bob:b", "")
+		write(ann + "bob:!")
+		want("a user is disabled in a last line without a newline", "ann:a", "line 2")
 		write("")
 		want("the last user is removed", "", "no users")
 		write(bob)
 		want("a user is added", "bob:b", "")
 		write("# " + bob)
 		want("the last user is a comment", "", "no users")
+	})
+}
+
+// guarded is a page behind a password file.
+type guarded struct {
+	t    *testing.T
+	file string
+	page http.Handler
+	log  strings.Builder
+}
+
+// guard starts with a file that is mounted as Kubernetes does it: users -> ..data/users, and ..data -> v1.
+func guard(t *testing.T, text string) *guarded {
+	g := &guarded{t: t, file: filepath.Join(t.TempDir(), "users")}
+	g.must(os.Mkdir(g.beside("v1"), 0o700), os.WriteFile(g.beside("v1/users"), []byte(text), 0o600),
+		os.Symlink("v1", g.beside("..data")), os.Symlink("..data/users", g.file))
+	f, err := openLogins(g.file, slog.New(slog.NewTextHandler(&g.log, nil)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	g.page = f.require(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	return g
+}
+
+func (g *guarded) beside(name string) string { return filepath.Join(filepath.Dir(g.file), name) }
+func (g *guarded) write(text string)         { g.must(os.WriteFile(g.file, []byte(text), 0o600)) }
+
+func (g *guarded) must(errs ...error) {
+	g.t.Helper()
+	for _, err := range errs {
+		if err != nil {
+			g.t.Error(err)
+		}
+	}
+}
+
+// wants checks the status of a request with a login USER:PASSWORD, or without one, and how long it takes at most.
+func (g *guarded) wants(login, accept string, status int, within time.Duration) *httptest.ResponseRecorder {
+	g.t.Helper()
+	w, r, began := httptest.NewRecorder(), httptest.NewRequest("GET", "/", nil), time.Now()
+	if user, password, ok := strings.Cut(login, ":"); ok {
+		r.SetBasicAuth(user, password)
+	}
+	r.Header.Set("Accept", accept)
+	g.page.ServeHTTP(w, r)
+	if took := time.Since(began); w.Code != status || took > within {
+		g.t.Errorf("%q gets %d after %v, want %d within %v", login, w.Code, took, status, within)
+	}
+	return w
+}
+
+func TestReplacingThePasswordFileLocksNobodyOut(t *testing.T) {
+	ann, bob := loginLine(t, "ann", "a"), loginLine(t, "bob", "b")
+	type steps = []func(*guarded)
+	write := func(text string) func(*guarded) { return func(g *guarded) { g.write(text) } }
+	remove := func(g *guarded) { g.must(os.Remove(g.file)) }
+	for name, change := range map[string]steps{ // a second apart; each leaves only bob
+		"rename": {func(g *guarded) {
+			g.must(os.WriteFile(g.beside("new"), []byte(bob), 0o600), os.Rename(g.beside("new"), g.file))
+		}},
+		"Kubernetes": {func(g *guarded) {
+			g.must(os.Mkdir(g.beside("v2"), 0o700), os.WriteFile(g.beside("v2/users"), []byte(bob), 0o600),
+				os.Symlink("v2", g.beside("..new")), os.Rename(g.beside("..new"), g.beside("..data")), os.RemoveAll(g.beside("v1")))
+		}},
+		"delete and create":    {remove, write(bob)},
+		"truncate and rewrite": {write(""), write("# on call\n"), write("# on call\n" + bob[:20]), write(bob[:30]), write(bob)},
+		"a brief read error":   {func(g *guarded) { remove(g); g.must(os.Mkdir(g.file, 0o700)) }, remove, write(bob)},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				g := guard(t, ann+bob)
+				g.wants("ann:a", "", http.StatusOK, 0)
+				time.Sleep(time.Hour)
+				change[0](g)
+				for i, step := range change[1:] {
+					time.AfterFunc(time.Duration(i+1)*time.Second-settlePoll/2, func() { step(g) })
+				}
+				g.wants("bob:b", "", http.StatusOK, time.Duration(len(change)-1)*time.Second)
+				g.wants("ann:a", "", http.StatusUnauthorized, settleTime)
+				g.wants("ann:a", "", http.StatusUnauthorized, 0)
+				if g.log.Len() > 0 {
+					t.Errorf("logged: %s", &g.log)
+				}
+			})
+		})
+	}
+}
+
+func TestRefusalOfALoginSaysWhy(t *testing.T) {
+	ann := loginLine(t, "ann", "a")
+	synctest.Test(t, func(t *testing.T) {
+		g := guard(t, ann)
+		says := func(w *httptest.ResponseRecorder, text string) {
+			t.Helper()
+			prompts := w.Header().Get("WWW-Authenticate") != ""
+			if !strings.Contains(w.Body.String(), text) || prompts != (w.Code == http.StatusUnauthorized) {
+				t.Errorf("want %q, got %d %v %s", text, w.Code, w.Header(), w.Body)
+			}
+		}
+		says(g.wants("bob:b", "text/event-stream", http.StatusForbidden, 0), "no longer valid")
+		says(g.wants("", "text/event-stream", http.StatusUnauthorized, 0), "Please log in")
+
+		g.write("")
+		says(g.wants("ann:a", "", http.StatusUnauthorized, settleTime), "Please log in")
+		g.must(os.Remove(g.file))
+		says(g.wants("ann:a", "", http.StatusServiceUnavailable, settleTime), "Restore the file of --auth-file")
+		says(g.wants("", "", http.StatusUnauthorized, 0), "Please log in")
+		g.write(ann)
+		g.wants("ann:a", "", http.StatusOK, 0)
+	})
+}
+
+func TestFileThatKeepsChangingDoesNotHoldARequest(t *testing.T) {
+	ann := loginLine(t, "ann", "a")
+	synctest.Test(t, func(t *testing.T) {
+		g := guard(t, ann)
+		for i := range 20 {
+			defer time.AfterFunc(time.Duration(i)*time.Second+settlePoll/2, func() { g.write(ann + strings.Repeat("#", i+1)) }).Stop()
+		}
+		time.Sleep(time.Second)
+		g.wants("bob:b", "", http.StatusUnauthorized, 2*settleTime+settlePoll)
 	})
 }
