@@ -109,7 +109,7 @@ func (p *Page) serveJobAction(w http.ResponseWriter, r *http.Request, action str
 		redirect(w, s.jobPage())
 	case err != nil:
 		s.Impossible = true
-		refuse(http.StatusBadGateway, "The job cannot be read, so nothing was changed: "+err.Error())
+		refuse(http.StatusBadGateway, "The job cannot be read, so nothing was changed: "+watch.Cause(err))
 	case outdated:
 		s.Impossible = true
 		refuse(http.StatusConflict, "The state of the job is different by now. Nothing was changed.")
@@ -123,9 +123,9 @@ func (p *Page) serveJobAction(w http.ResponseWriter, r *http.Request, action str
 		err := p.act(ctx, s)
 		switch {
 		case errors.Is(err, pawl.ErrInvalid), errors.Is(err, pawl.ErrNotHeld):
-			refuse(http.StatusUnprocessableEntity, "Nothing was changed: "+err.Error())
+			refuse(http.StatusUnprocessableEntity, "Nothing was changed: "+watch.Cause(err))
 		case err != nil:
-			refuse(http.StatusBadGateway, "The backend has not confirmed the change: "+err.Error())
+			refuse(http.StatusBadGateway, "The backend has not confirmed the change: "+watch.Cause(err))
 		default:
 			s.Backend.ReadJob(ctx, s.Name) // If this fails, a later poll shows the change.
 			showOutcome(w, s.jobPage(), s.outcomeOfAction())

@@ -24,7 +24,7 @@ const outcomeWithdrawn = "withdrawn"
 
 var outcomeTexts = map[pageKind]map[string]struct{ headline, detail string }{
 	oneLock: {
-		outcomeReleased: {"You force-released the hold.", "Its holder was not stopped."},
+		outcomeReleased: {"You force-released the hold.", "If its holder is alive, it may keep working until it notices."},
 		outcomeEnded:    {"Nothing was released.", "That hold had already ended. The lock may have a new holder."},
 		outcomeUnread:   {"Nothing was released.", "The lock could not be read."},
 		outcomeRefused:  {"Nothing was released.", "It may be an application's data."},

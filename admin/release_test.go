@@ -52,8 +52,8 @@ func TestForceReleaseReportsItsOutcome(t *testing.T) {
 		{"ended since the poll", steps{poll, end}, nil, 303, "already ended", "stock is free", "nothing to force-release"},
 		{"successor", steps{poll, end, succeed, poll}, nil, 303, "already ended", "stock is held", "nothing to force-release"},
 		{"unreadable", steps{fail}, nil, 303, "could not be read", "Reading stock", "force-release failed"},
-		{"not applied", steps{poll}, outcome.NotApplied(reset), 502, "release failed", "stock is held", "force-release failed"},
-		{"unknown", steps{poll}, outcome.Unknown(reset), 502, "not confirmed", "stock is held", "force-release not confirmed"},
+		{"not applied", steps{poll}, outcome.NotApplied(reset), 502, "release failed: backend unavailable: connection reset", "stock is held", "force-release failed"},
+		{"unknown", steps{poll}, outcome.Unknown(reset), 502, "not confirmed the force-release: outcome unknown: connection reset", "stock is held", "force-release not confirmed"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			inShop(t, func(s *shop) {
@@ -227,5 +227,26 @@ func TestEveryOneOfManyHoldersCanBePicked(t *testing.T) {
 		}
 		s.wants(s.forceRelease(dialogs[n-1], last), "You force-released", "pool in main, from ", "permits 59/60")
 		s.lacks(page+"&holders=all", "task 59")
+	})
+}
+
+func TestErrorsDoNotNameTheCall(t *testing.T) {
+	inShop(t, func(s *shop) {
+		defer s.hourly("report", failing)()
+		time.Sleep(3 * time.Second)
+		dialog := s.link(reportPage, "pause")
+		wants := func(reason, want string) {
+			w := s.request("POST", dialog, func(r *http.Request) {
+				r.PostForm = url.Values{"confirm": {"pause"}, "reason": {reason}}
+				asAnn(r)
+			})
+			if page := words(w.Body.String()); !strings.Contains(page, want) {
+				s.t.Errorf("%q is missing in: %s", want, page)
+			}
+		}
+		wants(strings.Repeat("x", 600), "Nothing was changed: the reason has 600 bytes")
+		s.backend.Break(errors.New("connection refused"))
+		wants("upgrade", "so nothing was changed: backend unavailable: connection refused")
+		s.backend.Break(nil)
 	})
 }

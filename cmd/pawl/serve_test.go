@@ -121,6 +121,9 @@ func TestServeForceReleases(t *testing.T) {
 		if strings.Contains(text, "hunter2") {
 			t.Fatalf("the page tells a password: %s", text)
 		}
+		if strings.Contains(text, "argument 2") {
+			t.Fatalf("the page names a backend by its position in the command: %s", text)
+		}
 		m := regexp.MustCompile(`"id":"([^"]+)".*"token":([0-9]+)`).FindStringSubmatch(text)
 		if m == nil || !strings.Contains(text, "refused") {
 			return false

@@ -7,7 +7,6 @@ package watch
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"time"
@@ -173,18 +172,4 @@ func listingOf(began time.Time, err error) Reading {
 		return Reading{At: began, Err: causeOf(err)}
 	}
 	return Reading{Err: causeOf(err)}
-}
-
-var errNoResponse = fmt.Errorf("no response within %s", Short(pollTimeout))
-
-// causeOf returns the error of a read without the name of its lock.
-func causeOf(err error) error {
-	if errors.Is(err, context.DeadlineExceeded) {
-		return errNoResponse
-	}
-	cause := errors.Unwrap(err)
-	if cause != nil && errors.Is(cause, pawl.ErrDenied) == errors.Is(err, pawl.ErrDenied) {
-		return cause
-	}
-	return err
 }

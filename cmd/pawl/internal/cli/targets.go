@@ -84,6 +84,7 @@ func (g *globals) stores(args []string) ([]admin.Store, error) {
 	}
 	var all []admin.Store
 	for i, t := range targets {
+		t.source = names[i] // Whoever reads its errors on the page has not seen the command.
 		all = append(all, admin.Store{Name: names[i], URL: backend.Public(t.url), Prefix: t.prefix,
 			Client: pawl.New(g.newReader(t))})
 	}

@@ -237,9 +237,9 @@ func (t *top) confirm(ctx context.Context, key string) {
 		case errors.Is(err, pawl.ErrNotHeld):
 			t.message = "The hold had already ended"
 		case errors.Is(err, pawl.ErrUnknown):
-			t.message = "The backend has not confirmed the force-release: " + err.Error()
+			t.message = "The backend has not confirmed the force-release: " + watch.Cause(err)
 		case err != nil:
-			t.message = "Cannot force-release: " + err.Error()
+			t.message = "Cannot force-release: " + watch.Cause(err)
 		default:
 			t.message = fmt.Sprintf("Force-released %s in %s from %s %s", t.name, t.store.Name,
 				watch.Who(h.Holder), watch.Where(h.Holder))
