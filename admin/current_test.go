@@ -75,7 +75,7 @@ func TestOutageLeavesNoClaimAndNoAction(t *testing.T) {
 		if w := s.request("GET", dialog, asAnn); w.Header().Get("Location") != "lock?name=stock&store=main" {
 			t.Errorf("the dialog is answered with %d %v", w.Code, w.Header())
 		}
-		s.lacks("/?q=cart", "No lock or job matches")
+		s.lacks("/?q=cart", "No lock or job match")
 		s.lacks("/metrics", lockGauges...)
 		s.lacks("/locks.json", `"held"`, `"state":"stuck"`, `"stuck":1`, `"waiting":1`)
 		if text := s.get("/locks.json"); !strings.Contains(text, `"state":"unknown"`) {
@@ -100,7 +100,7 @@ func TestUnfinishedListingClaimsNoAbsence(t *testing.T) {
 		s.reopen(&crowded{Driver: s.backend.Share(), takes: 30 * time.Second})
 		time.Sleep(20 * time.Second)
 		s.wants("/", "main listing", "Listing the locks in main", "Listing the jobs in main")
-		s.lacks("/?q=stock", "Nothing is", "0 held", "No lock or job matches")
+		s.lacks("/?q=stock", "Nothing is", "0 held", "No lock or job match")
 		s.lacks("/metrics", append(lockGauges, "pawl_store_jobs_unread{")...)
 		s.wantsMetrics(`pawl_store_up{store="main"} 1`, `pawl_store_listed{store="main"} 0`)
 		s.lacks("/locks.json", `"held"`)

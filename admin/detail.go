@@ -75,7 +75,7 @@ func (s *pageData) queue() g.Node {
 		body = append(body, row(none(), "earlier", bold(holds), usual, p.past(7, 14)))
 	}
 	shown := p.Current
-	if s.Query.Get("holders") != "all" {
+	if !s.showsAllHolders() {
 		shown = shown[:min(len(shown), rows)]
 	}
 	for i, b := range shown {
@@ -127,7 +127,7 @@ func (s *pageData) more() g.Node {
 				el("th", class("age"), text("Held for")),
 				el("th", class("end"), text("Ended")))),
 			el("tbody", g.Map(s.History(), func(p watch.Past) g.Node {
-				return el("tr", el("td", text(s.Clock(p.From))), el("td", who(p.Who)),
+				return el("tr", el("td", text(s.Clock(p.From))), el("td", class("who"), who(p.Who)),
 					el("td", class("age"), s.Took(p)), el("td", class("end"), text(watch.Plain(p.End))))
 			})))}
 	}

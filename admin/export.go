@@ -70,6 +70,9 @@ func holder(h pawl.Holder) holderJSON {
 // json serves the data of the page, with the same query parameters.
 func (p *Page) json(w http.ResponseWriter, r *http.Request) {
 	s := p.pageData(r, overview)
+	if s.refuseUnknown(w) {
+		return
+	}
 	all := s.Whole
 	a := listJSON{At: s.At, Stuck: all.Stuck, Waiting: all.Waiting, Total: len(s.Found), From: s.From, Locks: []lockJSON{}}
 	for _, x := range all.Backends {

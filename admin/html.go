@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	g "maragu.dev/gomponents"
 
@@ -270,14 +271,38 @@ func (s *pageData) remark(r watch.Remark) g.Node {
 	return out
 }
 
+// searchNote says what a filtered list may lack.
+func (s *pageData) searchNote() g.Node {
+	var listed time.Time // the oldest listing
+	for _, x := range s.Backends {
+		for _, at := range []time.Time{s.States[x].Locks.At, s.States[x].Jobs.At} {
+			if listed.IsZero() || at.Before(listed) {
+				listed = at
+			}
+		}
+	}
+
+	switch isComplete := s.HasAllLocks() && s.hasAllJobs(); {
+	case s.Search == "" && s.In == "":
+		return none()
+	case !isComplete && s.countFound() == 0:
+		return text("None of the known locks and jobs matches. There may be others.")
+	case !isComplete:
+		return text("There may be others.")
+	case s.countFound() == 0:
+		return nodes{text("No lock or job matched at the last listing, "), s.Ago(listed),
+			text(" ago. A newer one is found by its exact name.")}
+	}
+	return nodes{text("The last listing was "), s.Ago(listed), text(" ago.")}
+}
+
 func (s *pageData) foot() g.Node {
 	if len(s.Found) == 0 {
-		words := "No lock or job matches."
-		if !s.HasAllLocks() || !s.hasAllJobs() {
-			words = "None of the known locks and jobs matches. There may be others."
-		}
-		nothingMatches := s.countFound() == 0 && (s.Search != "" || s.In != "")
-		return el("p", id("foot"), class("foot"), el("span", when(nothingMatches, func() g.Node { return text(words) })))
+		return el("p", id("foot"), class("foot"), el("span", s.searchNote()))
+	}
+	order := " Stuck locks and warnings first, then by name. "
+	if s.Search != "" {
+		order = " An exact name first, then stuck locks and warnings. "
 	}
 	end := s.From + len(s.Shown)
 	pager := func(yes bool, from int, rel, word string) g.Node {
@@ -288,7 +313,7 @@ func (s *pageData) foot() g.Node {
 	return el("p", id("foot"), class("foot"),
 		el("span", text(fmt.Sprintf("%d to %d of %d.", s.From+1, end, len(s.Found))),
 			pager(s.From > 0, max(0, s.From-rows), "prev", "Previous"), pager(end < len(s.Found), end, "next", "Next"),
-			text(" Stuck locks and warnings first, then by name.")),
+			text(order), s.searchNote()),
 		text(" "), el("span", el("kbd", text("j")), text(" "), el("kbd", text("k")), text(" move, "),
 			el("kbd", text("Enter")), text(" open, "),
 			el("kbd", text("/")), text(" search")))

@@ -25,9 +25,9 @@ func TestSearchCoversJobs(t *testing.T) {
 		s.wants("/?in=invoice:", "invoice: 3")
 		for _, target := range []string{"/?q=invoice:", "/?in=invoice:"} {
 			s.wants(target, "invoice:2ok")
-			s.lacks(target, "matches")
+			s.lacks(target, "match")
 		}
-		s.wants("/?q=refund", "No lock or job matches.")
+		s.wants("/?q=refund", "No lock or job matched at the last listing")
 	})
 }
 

@@ -31,6 +31,7 @@ func (s *pageData) selectJobs() {
 	s.FoundJobs = slices.DeleteFunc(slices.Clone(s.Jobs), func(j watch.Job) bool {
 		return !strings.HasPrefix(j.Name, s.In) || !(has(j.Name) || ranOn(j.Running) || ranOn(j.Last))
 	})
+	exactFirst(s.FoundJobs, s.Search, func(j watch.Job) string { return j.Name })
 }
 
 // jobTrouble says how many jobs need attention, if some do.
@@ -245,6 +246,9 @@ type jobsJSON struct {
 // serveJobs serves all jobs that match the query.
 func (p *Page) serveJobs(w http.ResponseWriter, r *http.Request) {
 	s := p.pageData(r, overview)
+	if s.refuseUnknown(w) {
+		return
+	}
 	out := jobsJSON{At: s.At, Errors: map[string]string{}, Jobs: []watch.JobJSON{}}
 	for x, st := range s.States {
 		if err := st.JobsMissing(); err != nil {

@@ -26,7 +26,7 @@ func (p *Page) live(w http.ResponseWriter, r *http.Request) {
 	for {
 		s := p.pageData(r, kind)
 		s.Live = true
-		if s.lacksSubject() {
+		if s.refuseUnknown(w) {
 			return
 		}
 		s.selectHold(s.Query.Get("hold"))

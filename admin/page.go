@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"embed"
 	"encoding/hex"
+	"fmt"
 	"net/http"
 	"net/url"
 	"slices"
@@ -79,14 +80,15 @@ func (p *Page) pageData(r *http.Request, kind pageKind) *pageData {
 		s.Backend = s.Backends[at]
 		s.View = v.Of(s.Backend)
 	}
-	if kind == overview {
+	if kind != overview {
+		s.Name = q.Get("name")
+	}
+	switch {
+	case s.notFound() != "":
+	case kind == overview:
+		s.wantSearched()
 		s.selectRows()
 		s.selectJobs()
-		return s
-	}
-	s.Name = q.Get("name")
-	switch {
-	case s.lacksSubject():
 	case kind == oneJob:
 		s.findJob()
 	default:
@@ -119,6 +121,8 @@ func (s *pageData) findJob() {
 // hasSeveralBackends reports whether a name alone may be ambiguous.
 func (s *pageData) hasSeveralBackends() bool { return len(s.Whole.Backends) > 1 }
 
+func (s *pageData) showsAllHolders() bool { return s.Query.Get("holders") == "all" }
+
 // selectHold picks the hold to force-release.
 func (s *pageData) selectHold(id string) {
 	s.HoldID, s.Hold = id, nil
@@ -130,12 +134,51 @@ func (s *pageData) selectHold(id string) {
 	}
 }
 
-// lacksSubject reports whether the request for one lock or job does not say which.
-func (s *pageData) lacksSubject() bool {
-	return s.kind != overview && (s.Backend == nil || s.Name == "")
+// notFound says why the request names nothing that can be shown, or returns "".
+func (s *pageData) notFound() string {
+	var names []string
+	for _, x := range s.Whole.Backends {
+		names = append(names, watch.Plain(x.Name))
+	}
+	switch store := s.Query.Get("store"); {
+	case s.Backend == nil && (store != "" || s.kind != overview):
+		return fmt.Sprintf("No backend is called %.100q. Choose one of these: %s.", store, strings.Join(names, ", "))
+	case s.kind != overview && s.Name == "":
+		return "The address has no name of a lock or job. Add it as the parameter name."
+	}
+	return ""
 }
 
-const noSubject = "Unknown backend, or no name."
+// refuseUnknown responds and returns true if the request names nothing that can be shown.
+func (s *pageData) refuseUnknown(w http.ResponseWriter) bool {
+	why := s.notFound()
+	if why != "" {
+		http.Error(w, why, http.StatusNotFound)
+	}
+	return why != ""
+}
+
+// wantSearched has the search text polled as a name, since the last listing may be a minute old.
+func (s *pageData) wantSearched() {
+	if s.Search == "" {
+		return
+	}
+	for _, x := range s.Backends {
+		x.Want(s.Search)
+		x.Job(s.Search)
+	}
+}
+
+// exactFirst moves the entries whose name is the search text to the front, and keeps the order otherwise.
+func exactFirst[T any](entries []T, search string, name func(T) string) {
+	rank := func(entry T) int {
+		if name(entry) == search {
+			return 0
+		}
+		return 1
+	}
+	slices.SortStableFunc(entries, func(a, b T) int { return rank(a) - rank(b) })
+}
 
 // selectRows picks the rows of one page.
 func (s *pageData) selectRows() {
@@ -148,6 +191,7 @@ func (s *pageData) selectRows() {
 				s.Found = append(s.Found, r)
 			}
 		}
+		exactFirst(s.Found, s.Search, func(r watch.Row) string { return r.Name })
 	}
 	s.From, _ = strconv.Atoi(s.Query.Get("from"))
 	if s.From < 0 || s.From >= len(s.Found) {
@@ -174,8 +218,7 @@ func matches(r watch.Row, want string) bool {
 // page serves a whole HTML page.
 func (p *Page) page(w http.ResponseWriter, r *http.Request, kind pageKind) {
 	s := p.pageData(r, kind)
-	if s.lacksSubject() {
-		http.Error(w, noSubject, http.StatusNotFound)
+	if s.refuseUnknown(w) {
 		return
 	}
 	s.write(w, http.StatusOK)
@@ -230,7 +273,7 @@ func (x part) html() string {
 	return b.String()
 }
 
-// Troubled returns the stuck and warning rows of this page, and Healthy the others.
+// Troubled returns the stuck and warning rows with which this page begins, and Healthy the others.
 func (s *pageData) Troubled() []watch.Row { return s.Shown[:s.split()] }
 func (s *pageData) Healthy() []watch.Row  { return s.Shown[s.split():] }
 
@@ -266,7 +309,7 @@ func link(to string, q url.Values) string { return cmp.Or(to, ".") + "?" + q.Enc
 // and a value, and an empty value removes its key.
 func (s *pageData) With(pairs ...string) string {
 	q := url.Values{}
-	for _, k := range []string{"store", "in", "q"} {
+	for _, k := range []string{"store", "in", "q", "jobs"} {
 		if v := s.Query.Get(k); v != "" && s.kind == overview {
 			q.Set(k, v)
 		}
@@ -280,11 +323,14 @@ func (s *pageData) With(pairs ...string) string {
 	return link("", q)
 }
 
-// To returns the URL of a lock's page, or of the force-release of one of its holds.
+// To returns the URL of a lock's page, or of the force-release of one of its holds. Both keep showing all holders.
 func (s *pageData) To(view string, l *watch.Lock, hold string) string {
 	q := url.Values{"store": {l.Backend.Name}, "name": {l.Name}}
 	if hold != "" {
 		q.Set("hold", hold)
+	}
+	if s.showsAllHolders() {
+		q.Set("holders", "all")
 	}
 	return link(view, q)
 }

@@ -54,15 +54,14 @@ func (p *Page) authorize(w http.ResponseWriter, r *http.Request, kind pageKind) 
 		http.Error(w, tooLong, http.StatusRequestEntityTooLarge)
 		return nil
 	}
-	r.URL.RawQuery = url.Values{"store": {r.Form.Get("store")}, "name": {r.Form.Get("name")}}.Encode()
+	r.URL.RawQuery = url.Values{"store": {r.Form.Get("store")}, "name": {r.Form.Get("name")}, "holders": r.Form["holders"]}.Encode()
 	s := p.pageData(r, kind)
 	s.Reason = strings.TrimSpace(r.PostForm.Get("reason"))
 	switch {
 	case s.Breaker == "":
 		http.Error(w, "This page is read-only: actions are disabled, or not allowed for this user.", http.StatusForbidden)
 		return nil
-	case s.lacksSubject():
-		http.Error(w, noSubject, http.StatusNotFound)
+	case s.refuseUnknown(w):
 		return nil
 	}
 	return s

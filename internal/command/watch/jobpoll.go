@@ -16,6 +16,9 @@ import (
 // maxWantedJobs is how many viewed jobs are polled. Further ones are updated by the listings.
 const maxWantedJobs = 10
 
+// absentJobInterval is how often a viewed name without a history is read. Most are search texts, which never get one.
+const absentJobInterval = 5 * time.Second
+
 // listJobs reads all histories. A job is judged when it is read, and one that cannot be read keeps its last state.
 func (s *Backend) listJobs(ctx context.Context) (n int, err error) {
 	ctx, stop := progress.WithTimeout(ctx, maxListInterval)
@@ -57,7 +60,12 @@ func (s *Backend) pollJobs(ctx context.Context) {
 	for task.Sleep(ctx, pollInterval) {
 		s.mu.Lock()
 		maps.DeleteFunc(s.wantedJobs, func(_ string, w interest) bool { return time.Since(w.at) > 3*pollInterval })
-		names := slices.Collect(maps.Keys(s.wantedJobs))
+		var names []string
+		for name, w := range s.wantedJobs {
+			if _, hasHistory := s.jobs[name]; hasHistory || time.Since(w.read.At) >= absentJobInterval {
+				names = append(names, name)
+			}
+		}
 		s.mu.Unlock()
 		for _, name := range names {
 			s.ReadJob(ctx, name)
