@@ -10,11 +10,24 @@ function label(words, className) {
   id('fresh').firstChild.data = words
   id('fresh').className = className
 }
-const showFrozen = () => label('Frozen, ', '')
-function showLost() {
-  label('No connection since ', 'lost')
-  id('title').textContent = 'No connection · pawl'
+
+// Only an update ends a warning.
+const showFrozen = () => lost() || label('Frozen, ', '')
+function showLost(words = 'No connection since ', title = 'No connection') {
+  label(words, 'lost')
+  id('title').textContent = title + ' · pawl'
   guardDialog()
+}
+
+// explainLoss tells a refused login from a lost connection. A stream does not report its status, so this repeats its request.
+async function explainLoss() {
+  const url = new URL(document.documentElement.dataset.live, location.origin + location.pathname) // without a password
+  const request = { headers: { Accept: 'text/event-stream' }, signal: AbortSignal.timeout(longestSilence) }
+  const response = await fetch(url, request).catch(() => null)
+  response?.body?.cancel()
+  if (!lost()) return
+  if ([401, 403].includes(response?.status)) showLost('Your login is no longer valid. Reload to log in. Last update: ', 'Login not valid')
+  else showLost()
 }
 
 // A dialog cannot be confirmed while the page has no current state.
@@ -128,7 +141,10 @@ function connect() {
   // Behind a middleware that cannot flush, every stream ends after its first update. The page then polls.
   stream.onerror = () => {
     stream.close()
-    if (!delivered) showLost()
+    if (!delivered) {
+      if (!lost()) showLost()
+      explainLoss()
+    }
     schedule(connect, delivered ? pollDelay : retryDelay)
   }
 }

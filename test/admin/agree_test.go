@@ -109,6 +109,16 @@ func (e *eyes) topHas(text string) func() bool {
 	return func() bool { return strings.Contains(e.top.now(), text) }
 }
 
+// buildCommand returns the path of the command pawl.
+func buildCommand(t *testing.T) string {
+	command := filepath.Join(t.TempDir(), "pawl")
+	build := exec.Command("go", "build", "-ldflags=-s", "-o", command, "github.com/pawl-lock/pawl/cmd/pawl")
+	if out, err := build.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	return command
+}
+
 // TestAllAgree has a program under load, and all that shows its locks: the page, its data and metrics, pawl top, and
 // the program's own metrics.
 func TestAllAgree(t *testing.T) {
@@ -133,11 +143,7 @@ func TestAllAgree(t *testing.T) {
 	t.Cleanup(srv.Close)
 	e.url = srv.URL + "/"
 
-	command := filepath.Join(t.TempDir(), "pawl")
-	build := exec.Command("go", "build", "-ldflags=-s", "-o", command, "github.com/pawl-lock/pawl/cmd/pawl")
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
+	command := buildCommand(t)
 	start := func(cmd *exec.Cmd) *os.Process {
 		testkit.DieWithParent(cmd)
 		if err := cmd.Start(); err != nil {
