@@ -256,7 +256,7 @@ func (d *database) errors(t *testing.T) {
 	}); err != nil || v != "yes \x00 \xff ü" {
 		t.Errorf("the next: got %q, %v", v, err)
 	}
-	if v, err := once(nil); err != nil || v != "yes \x00 � ü" { // as JSON has it
+	if v, err := once(nil); err != nil || v != "yes \x00 \xff ü" {
 		t.Errorf("%sthe one after: got %q, %v", testkit.ViolationIf(err == nil), v, err)
 	}
 	if _, err := record.OnceInTx(t.Context(), locks[0], d.DB, d.Table, key, day,

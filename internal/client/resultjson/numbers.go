@@ -3,31 +3,23 @@ package resultjson
 import (
 	"encoding/json"
 	"encoding/json/jsontext"
-	jsonv2 "encoding/json/v2"
 	"errors"
+	"math/big"
 	"reflect"
 	"strconv"
-	"strings"
 )
 
-// Unmarshal is json.Unmarshal, except for an integer in an interface whose digits a float64 would change. That becomes
-// an int64, a uint64 or a json.Number, whichever is the first to hold it.
-func Unmarshal(text []byte, v any) error {
-	if !hasLongNumber(text) {
-		return json.Unmarshal(text, v)
-	}
-	return jsonv2.Unmarshal(text, v, keepDigits)
-}
+// This file decodes a number in an interface without changing its value.
 
-var keepDigits = jsonv2.JoinOptions(json.DefaultOptionsV1(), jsonv2.WithUnmarshalers(jsonv2.UnmarshalFromFunc(decodeNumber)))
-
-// hasLongNumber reports whether text has more digits in a row than every float64 keeps.
+// hasLongNumber reports whether text has a number with more digits than every float64 keeps.
 func hasLongNumber(text []byte) bool {
 	const exactDigits = 15
 	digits := 0
 	for _, c := range text {
-		digits++
-		if c < '0' || c > '9' {
+		switch {
+		case '0' <= c && c <= '9':
+			digits++
+		case c != '.':
 			digits = 0
 		}
 		if digits > exactDigits {
@@ -41,7 +33,7 @@ func hasLongNumber(text []byte) bool {
 // for every type, since a function for *any would miss a named interface.
 func decodeNumber(decoder *jsontext.Decoder, pointer any) error {
 	v := reflect.ValueOf(pointer).Elem()
-	if decoder.PeekKind() != jsontext.KindNumber || v.Kind() != reflect.Interface || v.Type().NumMethod() > 0 || !v.IsNil() {
+	if decoder.PeekKind() != jsontext.KindNumber || !isNilAny(v) {
 		return errors.ErrUnsupported
 	}
 	text, err := decoder.ReadValue()
@@ -51,10 +43,15 @@ func decodeNumber(decoder *jsontext.Decoder, pointer any) error {
 	return err
 }
 
+func isNilAny(v reflect.Value) bool {
+	return v.Kind() == reflect.Interface && v.Type().NumMethod() == 0 && v.IsNil()
+}
+
+// numberOf returns n as the first of float64, int64, uint64 and json.Number that is printed with the same value.
 func numberOf(n json.Number) any {
 	text := n.String()
 	f, err := n.Float64()
-	if err == nil && (strings.ContainsAny(text, ".eE") || strconv.FormatFloat(f, 'f', -1, 64) == text) {
+	if err == nil && isSameNumber(text, strconv.FormatFloat(f, 'g', -1, 64)) {
 		return f
 	}
 	if i, err := n.Int64(); err == nil {
@@ -64,4 +61,10 @@ func numberOf(n json.Number) any {
 		return u
 	}
 	return n
+}
+
+func isSameNumber(a, b string) bool {
+	x, _ := new(big.Rat).SetString(a)
+	y, _ := new(big.Rat).SetString(b)
+	return x != nil && y != nil && x.Cmp(y) == 0
 }

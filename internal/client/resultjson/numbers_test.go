@@ -37,6 +37,11 @@ func TestIntegersKeepTheirDigits(t *testing.T) {
 	}{embedded{id}, id, "7"})
 }
 
+func TestDecimalsKeepTheirDigits(t *testing.T) {
+	wantSame[any](t, json.Number("123456789.123456789012"))
+	wantSame[any](t, json.Number("1.00000000000000000001e5"))
+}
+
 func TestFloatsStayFloats(t *testing.T) {
 	wantSame(t, []any{id, 0.0, 7.0, -1.5, 0.1 + 0.2, float64(1 << 53), float64(1 << 62), 1.2345678901234567e18, 1e20, 1e21, 1e-7})
 }

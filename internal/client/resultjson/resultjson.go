@@ -1,57 +1,84 @@
-// Package resultjson encodes and decodes the result of a Once as JSON, and finds the types that lose data that way.
+// Package resultjson encodes and decodes the result of a Once as JSON, so that later callers get that result, or the first
+// caller gets an error. The comment of pawl.Once has the rules.
+//
+// [Check] refuses a type before the work. [Marshal] refuses a value afterwards: unless its type is plain, it decodes the
+// JSON as a later caller would, and compares the two values.
 package resultjson
 
 import (
-	"cmp"
 	"encoding/json"
+	jsonv2 "encoding/json/v2"
+	"errors"
 	"fmt"
 	"reflect"
-	"slices"
 	"sync"
 )
 
-// addressed has an entry for each type that Marshal has examined. It is true if the type is encoded through a pointer.
-var addressed sync.Map
-
-// Marshal returns the JSON of v. If the type of v has a field that the JSON lacks, the first call for that type in the
-// process calls warn, which has the signature of slog.Warn.
-func Marshal(v any, warn func(msg string, args ...any)) ([]byte, error) {
-	t := reflect.TypeOf(v)
-	if t == nil {
-		return json.Marshal(v)
-	}
-	byPointer, known := addressed.Load(t)
-	if !known {
-		byPointer = examine(t, warn)
-	}
-	if byPointer.(bool) {
-		p := reflect.New(t)
-		p.Elem().Set(reflect.ValueOf(v))
-		v = p.Interface()
-	}
-	return json.Marshal(v)
+// Marshal returns the JSON of v, or an error if [Unmarshal] would not restore v from it. If the type of v has an unexported
+// field, the first call for that type in the process calls warn, which has the signature of slog.Warn.
+func Marshal[T any](v T, warn func(msg string, args ...any)) ([]byte, error) {
+	return marshal(reflect.TypeFor[T](), v, warn)
 }
 
-// checked has the result of Check for each type.
-var checked sync.Map
+// marshal is Marshal for a result v that later callers decode as a t.
+func marshal(t reflect.Type, v any, warn func(msg string, args ...any)) (text []byte, err error) {
+	defer func() {
+		if recover() != nil { // The work is done, so it has to be recorded. The panic's value may contain the result.
+			text, err = nil, fmt.Errorf("a JSON method in %s panics, as that of an embedded nil pointer does: "+
+				"give that field a name, or fix the method", t)
+		}
+	}()
 
-// Check returns an error if T has data of which its JSON keeps nothing.
-func Check[T any]() error {
-	t := reflect.TypeFor[T]()
-	result, known := checked.Load(t)
-	if !known {
-		p := position{t: t}
-		if isBetterByPointer(t) {
-			p.access = addressedHere
-		}
-		if f := fieldsAt(p); f.lost != "" && !f.anyKept {
-			result = fmt.Errorf("JSON keeps nothing of the result type %s, since its fields, such as %s, are unexported: "+
-				"export them, give the type JSON methods, or return struct{} if later callers need no result", t, f.lost)
-		}
-		checked.Store(t, result)
+	result := reflect.ValueOf(v)
+	if v != nil && isAddressed(result.Type(), warn) {
+		result = addressOf(result).Elem()
+		v = result.Addr().Interface()
 	}
-	err, _ := result.(error)
-	return err
+	text, err = json.Marshal(v)
+	switch {
+	case err != nil:
+		return nil, err
+	case hasReplacedBytes(text):
+		text, err = encodeWithBytes(v)
+	case isPlain(t):
+		return text, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+
+	if t.Kind() == reflect.Interface {
+		result = reflect.ValueOf(&v).Elem()
+	}
+	if lost := lostInReplay(t, result, text); lost != "" {
+		return nil, errors.New("later callers would not get " + lost + advice)
+	}
+	return text, nil
+}
+
+// advice ends each error about data that JSON does not keep.
+const advice = `. Return the data in exported fields of concrete types, give its type MarshalJSON and UnmarshalJSON methods, ` +
+	`or tag the field json:"-" if later callers do not need it. For a protobuf message, return the bytes of proto.Marshal`
+
+// Unmarshal is json.Unmarshal, except that it keeps the value of a number in an interface, and the bytes of a string
+// that are not UTF-8.
+func Unmarshal(text []byte, v any) error {
+	switch {
+	case hasEscapedBytes(text):
+		return jsonv2.Unmarshal(text, v, keepDigitsAndBytes)
+	case hasLongNumber(text):
+		return jsonv2.Unmarshal(text, v, keepDigits)
+	}
+	return json.Unmarshal(text, v)
+}
+
+var (
+	keepDigits         = decodeWith(jsonv2.UnmarshalFromFunc(decodeNumber))
+	keepDigitsAndBytes = decodeWith(jsonv2.UnmarshalFromFunc(decodeNumber), jsonv2.UnmarshalFromFunc(decodeString))
+)
+
+func decodeWith(functions ...*jsonv2.Unmarshalers) jsonv2.Options {
+	return jsonv2.JoinOptions(json.DefaultOptionsV1(), jsonv2.WithUnmarshalers(jsonv2.JoinUnmarshalers(functions...)))
 }
 
 // Short is the JSON that is stored in place of a result that is too large for the backend. Later callers get it as the
@@ -61,113 +88,42 @@ type Short []byte
 // Shortener is a result that has a [Short] form.
 type Shortener interface{ Short() Short }
 
-// isBetterByPointer reports whether t is encoded through a pointer. Package json calls a marshaler with a pointer receiver,
-// such as that of big.Int, only for a value that it can address. So a type that would lose data is encoded through a
-// pointer if that loses none. Any other type is encoded as a value, which is how its results are stored.
-func isBetterByPointer(t reflect.Type) bool {
-	return fieldsAt(position{t: t}).lost != "" && fieldsAt(position{t: t, access: addressedHere}).lost == ""
-}
+// addressed has the result of isAddressed for each type.
+var addressed sync.Map
 
-// examine adds t to addressed.
-func examine(t reflect.Type, warn func(msg string, args ...any)) (byPointer bool) {
-	lost := fieldsAt(position{t: t}).lost
-	byPointer = isBetterByPointer(t)
+// isAddressed reports whether a result of type t is encoded through a pointer. The first call for t warns of an unexported
+// field.
+func isAddressed(t reflect.Type, warn func(msg string, args ...any)) bool {
+	if byPointer, known := addressed.Load(t); known {
+		return byPointer.(bool)
+	}
+	root := rootOf(t)
+	byPointer := root.access == addressedHere
 	_, known := addressed.LoadOrStore(t, byPointer)
-	if lost != "" && !byPointer && !known {
+	if lost := fieldsAt(root).lost; len(lost) > 0 && !known {
 		warn("pawl: the result of a Once has an unexported field, which later callers get empty: "+
-			`export it, give the type JSON methods, or tag the field json:"-"`, "type", t.String(), "field", lost)
+			`export it, give the type JSON methods, or tag the field json:"-"`, "type", t.String(), "field", lost[0])
 	}
 	return byPointer
 }
 
-// position is a type, and how package json reaches its value there.
-type position struct {
-	t      reflect.Type
-	access access
-}
-
-type access uint8
-
-const (
-	byValue       access = iota
-	addressable          // behind a pointer or in a slice
-	addressedHere        // only if Marshal passes a pointer
-)
-
-// fields says what the JSON of a type has. It cannot tell what an interface will hold, and counts that as kept.
-type fields struct {
-	lost    string // the first field that the JSON lacks, as "type.field", or ""
-	anyKept bool
-
-	visited map[position]bool // so that a recursive type ends
-}
-
-func fieldsAt(p position) *fields {
-	f := &fields{visited: map[position]bool{}}
-	f.walk(p)
-	return f
-}
-
-func (f *fields) walk(p position) {
-	if f.visited[p] || hasNoData(p.t) {
-		return
+// addressOf returns a pointer to v or, if it has no address, to a copy.
+func addressOf(v reflect.Value) reflect.Value {
+	if v.CanAddr() {
+		return v.Addr()
 	}
-	f.visited[p] = true
-	switch kind := p.t.Kind(); {
-	case p.marshalsItself():
-		f.anyKept = true
-	case kind == reflect.Pointer, kind == reflect.Slice:
-		f.walk(position{t: p.t.Elem(), access: addressable})
-	case kind == reflect.Array:
-		f.walk(position{t: p.t.Elem(), access: p.access})
-	case kind == reflect.Map:
-		f.anyKept = true // its keys
-		f.walk(position{t: p.t.Elem()})
-	case kind == reflect.Struct:
-		f.walkStruct(p)
-	default:
-		f.anyKept = true
+	pointer := reflect.New(v.Type())
+	pointer.Elem().Set(v)
+	return pointer
+}
+
+// cached returns compute(t), which it keeps in cache.
+func cached[V any](cache *sync.Map, t reflect.Type, compute func(reflect.Type) V) V {
+	value, known := cache.Load(t)
+	if !known {
+		value = compute(t)
+		cache.Store(t, value)
 	}
-}
-
-func (f *fields) walkStruct(p position) {
-	for field := range p.t.Fields() {
-		switch {
-		case field.Name == "_", field.Tag.Get("json") == "-", hasNoData(field.Type), isProtobufState(p.t, field):
-		case isVisible(field):
-			f.walk(position{t: field.Type, access: p.access})
-		default:
-			f.lost = cmp.Or(f.lost, p.t.String()+"."+field.Name)
-		}
-	}
-}
-
-// isVisible reports whether package json sees a field, or the fields that it promotes.
-func isVisible(f reflect.StructField) bool {
-	return f.IsExported() || f.Anonymous && withoutPointer(f.Type).Kind() == reflect.Struct
-}
-
-func (p position) marshalsItself() bool {
-	pointer := reflect.PointerTo(p.t)
-	return encodesItself(p.t) || encodesItself(pointer) && (p.access == addressable || p.access == addressedHere && decodesItself(pointer))
-}
-
-// hasNoData reports whether t has no size, or only synchronizes.
-func hasNoData(t reflect.Type) bool {
-	t = withoutPointer(t)
-	return t.Size() == 0 ||
-		t.PkgPath() == "sync" && slices.Contains([]string{"Mutex", "RWMutex", "Once", "WaitGroup", "Cond", "Locker"}, t.Name())
-}
-
-// isProtobufState reports whether f is one that the generator of protocol buffers adds to the message t.
-func isProtobufState(t reflect.Type, f reflect.StructField) bool {
-	return slices.Contains([]string{"state", "sizeCache", "unknownFields", "extensionFields", "weakFields"}, f.Name) &&
-		implements[interface{ ProtoMessage() }](reflect.PointerTo(t))
-}
-
-func withoutPointer(t reflect.Type) reflect.Type {
-	if t.Kind() == reflect.Pointer {
-		return t.Elem()
-	}
-	return t
+	v, _ := value.(V) // A nil error is no V.
+	return v
 }

@@ -174,7 +174,7 @@ func TestLargeIDInAnInterfaceIsReplayedExactly(t *testing.T) {
 	bubble(t, func(t *testing.T, _ *memlock.Driver, locks *pawl.Client) {
 		for range 2 {
 			v, err := pawl.Once(t.Context(), locks, "k", time.Hour, func(context.Context) (map[string]any, error) { return first, nil })
-			if err != nil || v["id"] != first["id"] || v["price"] != first["price"] {
+			if err != nil || v["id"] != first["id"] || v["price"] != first["price"] || v["name"] != first["name"] {
 				t.Errorf("VIOLATION: got %v, %v, want %v", v, err, first)
 			}
 		}
@@ -191,6 +191,7 @@ func TestOnceWithoutItsResult(t *testing.T) {
 		"above the limit":         {100, strings.Repeat("x", 99), pawl.ErrNoResult},
 		"rejected by the backend": {0, strings.Repeat("x", 99), pawl.ErrNoResult},
 		"not JSON":                {100, math.Inf(1), pawl.ErrNoResult},
+		"lost in JSON":            {100, errors.New("declined"), pawl.ErrNoResult},
 	} {
 		t.Run(name, func(t *testing.T) {
 			locks := pawl.New(limited{memlock.New(), driver.Limits{Result: c.limit}, 100})

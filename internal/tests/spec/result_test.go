@@ -143,3 +143,18 @@ func TestResultWithAnUnexportedFieldWarnsOnce(t *testing.T) {
 		t.Errorf("want one warning about %s, got:\n%s", field, got)
 	}
 }
+
+func TestCheckOfAResultSendsNoRequest(t *testing.T) {
+	requests := func(result any) (n int) {
+		d := memlock.New()
+		c := pawl.New(d)
+		defer c.Close()
+		pawl.Once(t.Context(), c, "k", time.Hour, func(context.Context) (any, error) { return result, nil })
+		return d.Calls("Try") + d.Calls("Release") + d.Calls("Result") + d.Calls("PutResult")
+	}
+	for _, result := range []any{"kept", errors.New("lost")} {
+		if n := requests(result); n != 2 {
+			t.Errorf("%d requests for a %T, want the acquisition and the release", n, result)
+		}
+	}
+}

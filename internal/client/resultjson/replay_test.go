@@ -1,0 +1,283 @@
+package resultjson
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math/big"
+	"net/url"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+)
+
+func ignoreWarning(string, ...any) {}
+
+// errorOf returns the error of Marshal for a type that Check accepts.
+func errorOf[T any](t *testing.T, v T) error {
+	t.Helper()
+	if err := Check[T](); err != nil {
+		t.Errorf("%T is refused: %v", v, err)
+	}
+	_, err := Marshal(v, ignoreWarning)
+	return err
+}
+
+func TestTypeThatAlwaysLosesDataIsRefused(t *testing.T) {
+	type bill struct {
+		ID    string
+		Total cents
+	}
+	type embedding struct {
+		ID string
+		Cents
+	}
+	type calling struct{ Undo func() }
+	for cause, checks := range map[string][]func() error{
+		"bill.Total, a resultjson.cents, which has only unexported fields": {
+			Check[bill], Check[*bill], Check[[]*bill], Check[[1]bill], Check[struct{ Bill bill }]},
+		"embedding.Cents":        {Check[embedding]},
+		"calling.Undo, a func()": {Check[calling]},
+		"a chan int":             {Check[chan int]},
+		"a complex64":            {Check[complex64]},
+		"a complex128":           {Check[complex128]},
+		"a resultjson.written":   {Check[written]},
+	} {
+		for i, check := range checks {
+			if err := check(); err == nil || !strings.Contains(err.Error(), cause) {
+				t.Errorf("type %d: %v, want an error about %s", i, err, cause)
+			}
+		}
+	}
+}
+
+// written has a marshaler, but nothing can read its field.
+type written struct{ n int }
+
+func (w written) MarshalJSON() ([]byte, error) { return json.Marshal(w.n) }
+
+// action is a function that can be encoded.
+type action func()
+
+func (action) MarshalJSON() ([]byte, error) { return []byte("null"), nil }
+
+// totals does not write its elements.
+type totals []struct {
+	ID    string
+	Total cents
+}
+
+func (totals) MarshalJSON() ([]byte, error) { return []byte("null"), nil }
+
+func TestDataThatMayBeAbsentIsAcceptedWhileItIs(t *testing.T) {
+	type Bill struct {
+		ID    string
+		Total cents
+	}
+	type endless []endless
+	type Chain struct {
+		*Chain
+		N int
+	}
+	for i, err := range []error{
+		errorOf(t, struct {
+			ID       string
+			Tip      *cents
+			Items    []Bill
+			ByName   map[string]cents
+			None     [0]func()
+			Discount cents  `json:",omitzero"`
+			Undo     func() `json:",omitzero"`
+			Err      error
+			*Bill    `json:",omitempty"`
+		}{}),
+		errorOf(t, &url.URL{Host: "a"}),
+		errorOf[error](t, nil),
+		errorOf[any](t, nil),
+		errorOf(t, endless{{}}),
+		errorOf(t, Chain{N: 1}),
+		errorOf[action](t, nil),
+		errorOf[totals](t, nil),
+	} {
+		if err != nil {
+			t.Errorf("result %d: %v", i, err)
+		}
+	}
+}
+
+// secret is in each result of TestErrorNamesTheCauseButNoContent.
+const secret = "s3cret"
+
+// picky quotes its input in an error.
+type picky string
+
+func (p *picky) UnmarshalText(text []byte) error {
+	*p = picky(text)
+	return fmt.Errorf("bad value %s", text)
+}
+
+// panicky panics with its content.
+type panicky string
+
+func (p panicky) MarshalText() ([]byte, error) { panic(string(p)) }
+
+// filled has an unmarshaler that makes a value of its interface.
+type filled struct {
+	ID   string
+	Data any
+}
+
+func (f *filled) UnmarshalJSON([]byte) error {
+	*f = filled{ID: f.ID, Data: "made up"}
+	return nil
+}
+
+// padded reads an element that was not written.
+type padded []string
+
+func (p *padded) UnmarshalJSON([]byte) error {
+	*p = padded{secret, ""}
+	return nil
+}
+
+// defaulted reads a key that was not written.
+type defaulted map[string]int
+
+func (d *defaulted) UnmarshalJSON([]byte) error {
+	*d = defaulted{secret: 1, "default": 0}
+	return nil
+}
+
+// forgetful has methods that omit a field.
+type forgetful struct{ ID, Note string }
+
+func (f forgetful) MarshalText() ([]byte, error) { return []byte(f.ID), nil }
+
+func (f *forgetful) UnmarshalText(text []byte) error {
+	f.ID = string(text)
+	return nil
+}
+
+func TestErrorNamesTheCauseButNoContent(t *testing.T) {
+	type outcome struct{ Err error }
+	type shadowing struct {
+		promoted
+		ID string
+	}
+	type Chain struct {
+		*Chain
+		ID string
+	}
+	type hiding struct{ note string }
+	type node struct{ Next *node }
+	cycle := &node{}
+	cycle.Next = cycle
+
+	for _, c := range []struct {
+		err   error
+		cause string
+	}{
+		{errorOf(t, map[string]outcome{secret: {errors.New(secret)}}), "get resultjson.outcome.Err, a error, an interface"},
+		{errorOf(t, struct{ Inner outcome }{outcome{errors.New(secret)}}), "get resultjson.outcome.Err"},
+		{errorOf(t, shadowing{promoted{secret}, "b"}), "two fields have one name"},
+		{errorOf[any](t, shadowing{promoted{secret}, "b"}), "two fields have one name"},
+		{errorOf(t, Chain{Chain: &Chain{ID: secret}}), "Chain.Chain"},
+		{errorOf(t, map[string]any{secret: hiding{secret}}), "a resultjson.hiding, which has only unexported fields"},
+		{errorOf(t, &url.URL{User: url.User(secret)}), "url.URL.User"},
+		{errorOf(t, forgetful{"a", secret}), "forgetful.Note"},
+		{errorOf(t, halfRead{secret, 1}), "none to decode it"},
+		{errorOf(t, map[folded]int{{secret + "A"}: 1, {secret + "a"}: 2}), "which JSON changes"},
+		{errorOf(t, picky(secret)), "cannot be decoded"},
+		{errorOf(t, panicky(secret)), "panics"},
+		{errorOf(t, inheritsNil{big.NewInt(1)}), "panics"},
+		{errorOf(t, filled{}), "filled.Data"},
+		{errorOf(t, filled{Data: []string{secret}}), "filled.Data"},
+		{errorOf(t, padded{secret}), "padded"},
+		{errorOf(t, defaulted{secret: 1}), "defaulted"},
+		{errorOf(t, cycle), "cycle"},
+	} {
+		if c.err == nil {
+			t.Errorf("VIOLATION: no error about %q", c.cause)
+		} else if got := c.err.Error(); !strings.Contains(got, c.cause) || strings.Contains(got, secret) {
+			t.Errorf("%q: want %q, and no content", got, c.cause)
+		}
+	}
+}
+
+// payment restores its interface itself.
+type payment struct{ Method fmt.Stringer }
+
+func (p *payment) UnmarshalJSON(text []byte) error {
+	var fields struct{ Method time.Month }
+	err := json.Unmarshal(text, &fields)
+	p.Method = fields.Method
+	return err
+}
+
+// envelope has its own methods, and an interface whose names come back in another order.
+type envelope struct{ Data any }
+
+func (e envelope) MarshalJSON() ([]byte, error) { return json.Marshal(e.Data) }
+
+func (e *envelope) UnmarshalJSON(text []byte) error { return json.Unmarshal(text, &e.Data) }
+
+// day is a time of which only the date counts.
+type day struct{ time.Time }
+
+func (d day) MarshalJSON() ([]byte, error) { return json.Marshal(d.Truncate(24 * time.Hour)) }
+
+func TestTypeWithItsOwnMethodsDecidesWhatIsKept(t *testing.T) {
+	for i, err := range []error{
+		errorOf(t, payment{time.May}),
+		errorOf(t, envelope{struct{ Z, A int }{1, 2}}),
+		errorOf(t, day{noon}),
+		errorOf(t, struct{ big.Int }{*new(big.Int).Sub(big.NewInt(1), big.NewInt(1))}),
+		errorOf(t, struct{ At any }{time.Now()}),
+	} {
+		if err != nil {
+			t.Errorf("result %d: %v", i, err)
+		}
+	}
+}
+
+func TestBigNumberBesideACacheIsReplayed(t *testing.T) {
+	type balance struct {
+		Mu     sync.Mutex
+		Amount big.Int
+		cache  string
+	}
+	text, err := Marshal(balance{Amount: *big.NewInt(42), cache: "42"}, ignoreWarning)
+	var got balance
+	if err == nil {
+		err = Unmarshal(text, &got)
+	}
+	if err != nil || got.Amount.Int64() != 42 {
+		t.Errorf("%s is decoded as %v, %v", text, &got.Amount, err)
+	}
+}
+
+func TestPlainResultIsOnlyEncoded(t *testing.T) {
+	type line struct {
+		ID     int64 `json:"id,string"`
+		Text   string
+		Data   []byte            `json:",omitempty"`
+		Labels map[string]string `json:",omitempty"`
+		At     time.Time         `json:",omitzero"`
+		Next   *line
+		promoted
+		mu sync.Mutex
+	}
+	type order struct{ Lines []*line }
+	var result order
+	for range 1000 {
+		result.Lines = append(result.Lines, &line{ID: 1, Text: "text", Data: []byte("data"), Next: &line{}})
+	}
+
+	// Decoding allocates for each line. The race detector empties the pools of package json at random, which costs a few.
+	direct := testing.AllocsPerRun(20, func() { json.Marshal(result) })
+	got := testing.AllocsPerRun(20, func() { Marshal(result, ignoreWarning) })
+	if got > direct+100 {
+		t.Errorf("%v allocations, and %v in package json", got, direct)
+	}
+}

@@ -1,0 +1,64 @@
+package resultjson
+
+import (
+	"encoding/json"
+	"math/rand/v2"
+	"reflect"
+	"testing"
+)
+
+func TestStringKeepsItsBytes(t *testing.T) {
+	type document struct {
+		Text   text
+		ByName map[string]*string
+		Data   any
+		Quoted string `json:",string"`
+		Level  ownText
+	}
+	r := rand.New(rand.NewPCG(1, 1))
+	for range 2000 {
+		s := ""
+		for range r.IntN(6) {
+			s += pick(r, "a", `\`, `"`, `udce9`, `\udce9`, `\ud83d`, "\x00", "<", "é", "😀", "\ufffd", "\xe9", "\x80", "\xed\xb3\xa9")
+		}
+		want := document{text(s), map[string]*string{s: &s, "nil": nil}, map[string]any{s: []any{s, id}}, "a", "b"}
+		var got document
+		stored, err := Marshal(want, ignoreWarning)
+		if err == nil {
+			err = Unmarshal(stored, &got)
+		}
+		if err != nil || !reflect.DeepEqual(got, want) {
+			t.Fatalf("VIOLATION: %q is stored as %s, and decoded as %#v, %v", s, stored, got, err)
+		}
+	}
+}
+
+// ownText is a string with its own methods.
+type ownText string
+
+func (o ownText) MarshalText() ([]byte, error) { return []byte("+" + o), nil }
+
+func (o *ownText) UnmarshalText(text []byte) error {
+	*o = ownText(text[1:])
+	return nil
+}
+
+// The latest release decodes with package json.
+func TestEscapedByteIsJSON(t *testing.T) {
+	var got string
+	stored, err := Marshal("caf\xe9", ignoreWarning)
+	if err == nil {
+		err = json.Unmarshal(stored, &got)
+	}
+	if err != nil || string(stored) != `"caf\udce9"` || got != "caf\ufffd" {
+		t.Errorf("%s is decoded as %q, %v", stored, got, err)
+	}
+}
+
+func TestStringsOfOtherEncodersAreRead(t *testing.T) {
+	var got []string
+	err := Unmarshal([]byte(`["caf\ufffd", "\ud83d\udc80", "\uD83D\udc80", "\\udc80", "\udc80"]`), &got)
+	if want := []string{"caf\ufffd", "💀", "💀", `\udc80`, "\x80"}; err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("VIOLATION: got %q, %v, want %q", got, err, want)
+	}
+}
