@@ -33,7 +33,7 @@ import (
 func TestMain(m *testing.M) {
 	if filepath.Base(os.Args[0]) != "pawl" {
 		flag.Parse()
-		for _, name := range append(cli.CIVariables(), "PAWL_BACKEND") {
+		for _, name := range append(cli.PlatformVariables(), "PAWL_BACKEND") {
 			os.Unsetenv(name)
 		}
 		testkit.IsolateFromClouds()

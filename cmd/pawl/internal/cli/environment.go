@@ -49,12 +49,8 @@ func (g *globals) signOfAnotherBackend() string {
 		return password + " is set"
 	case outer != "":
 		return fmt.Sprintf("this is inside a pawl run on %.20s, whose --backend is not inherited", outer)
-	case os.Getenv("KUBERNETES_SERVICE_HOST") != "":
-		return "this is in a pod"
-	case slices.ContainsFunc(CIVariables(), isTrue):
-		return "this is in a CI job"
 	}
-	return ""
+	return signOfAPlatform()
 }
 
 // outerBackendVariable has the kind of a run's backend, for nested runs. It is set only if the default backend would
@@ -68,15 +64,6 @@ func (t target) isWiderThanDefault() bool {
 	}
 	local, err := backend.Local()
 	return err != nil || backend.Identity(local.Text, "") != backend.Identity(t.url, "")
-}
-
-// CIVariables returns the environment variables that show a CI system. Most systems set the first.
-func CIVariables() []string {
-	return []string{"CI", "GITHUB_ACTIONS", "GITLAB_CI", "JENKINS_URL", "TF_BUILD", "TEAMCITY_VERSION", "CODEBUILD_BUILD_ID"}
-}
-
-func isTrue(variable string) bool {
-	return !slices.Contains([]string{"", "0", "false"}, strings.ToLower(os.Getenv(variable)))
 }
 
 // misspelledBackendVariable returns the name of a variable that is probably meant as PAWL_BACKEND, or "". That is a
