@@ -76,12 +76,7 @@ func (g *globals) chosenTarget() (target, error) {
 	switch {
 	case g.backend != "":
 		return g.newTarget(g.backend, "--backend")
-	case g.backendSet && env == "":
-		return target{}, usage("--backend is empty (is a variable unset?): give a URL")
 	case env != "":
-		if g.backendSet {
-			g.log.warn("--backend is empty (is a variable unset?): using PAWL_BACKEND")
-		}
 		return g.newTarget(env, backend.URLVariable)
 	}
 	u, err := backend.Local()

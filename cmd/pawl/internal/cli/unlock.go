@@ -45,6 +45,10 @@ Exit code 0: released; 1: the lock has no holder or another one, or you said no.
 			if err := g.checkName(name); err != nil {
 				return err
 			}
+			token = strings.TrimSpace(token)
+			if token == "" && c.Flags().Changed("token") {
+				return usage("--token is empty (is a variable unset?): to see the holder and its token, omit the flag")
+			}
 			locks, r, err := g.read(c.Context())
 			if err != nil {
 				return err
@@ -63,7 +67,7 @@ Exit code 0: released; 1: the lock has no holder or another one, or you said no.
 			if len(i.Holders) == 0 {
 				return &failure{code: exitConflict, text: fmt.Sprintf("%q is free in %s", name, r)}
 			}
-			h, err := chooseHold(r.target, i, strings.TrimSpace(token), c.InOrStdin(), c.OutOrStdout())
+			h, err := chooseHold(r.target, i, token, c.InOrStdin(), c.OutOrStdout())
 			if err != nil {
 				return err
 			}
