@@ -84,3 +84,18 @@ func TestReadOnlyTemporaryDirectory(t *testing.T) {
 		}
 	}
 }
+
+// The process ID of the outer run means nothing in the container.
+func TestContainerIsInsideTheRunThatStartedIt(t *testing.T) {
+	t.Parallel()
+	s := onFiles(t)
+	s.hold(`printf %s "$PAWL_OUTER_BACKEND" >outer; `+holds, "--backend", "sqlite:outer.db")
+	outer, err := os.ReadFile(s.path("outer"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.env = append(s.env, "PAWL_OUTER_BACKEND="+string(outer))
+	p := s.startAsInit("pawl", "run", "y", "--", "true")
+	p.wantCode(64)
+	p.wantErr("inside a pawl run on sqlite")
+}

@@ -39,7 +39,7 @@ func (g *globals) signOfAnotherBackend() string {
 	_, isEmpty := os.LookupEnv(backend.URLVariable)
 	misspelled := misspelledBackendVariable()
 	password := backend.PasswordSource(g.passwordFile)
-	outer := os.Getenv(outerBackendVariable)
+	outer := livingOuterRuns()
 	switch {
 	case isEmpty:
 		return "PAWL_BACKEND is empty (is a secret missing?)"
@@ -47,15 +47,11 @@ func (g *globals) signOfAnotherBackend() string {
 		return fmt.Sprintf("%+.60q is set, which pawl does not read", misspelled)
 	case password != "":
 		return password + " is set"
-	case outer != "":
-		return fmt.Sprintf("this is inside a pawl run on %.20s, whose --backend is not inherited", outer)
+	case len(outer) > 0:
+		return fmt.Sprintf("this is inside a pawl run on %.20s, whose --backend is not inherited", outer[0].kind())
 	}
 	return signOfAPlatform()
 }
-
-// outerBackendVariable has the kind of a run's backend, for nested runs. It is set only if the default backend would
-// exclude fewer processes.
-const outerBackendVariable = "PAWL_OUTER_BACKEND"
 
 // isWiderThanDefault reports whether t may exclude processes that the default backend does not.
 func (t target) isWiderThanDefault() bool {

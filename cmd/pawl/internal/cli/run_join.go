@@ -120,7 +120,7 @@ func (inv *invocation) join(backendID string, signals <-chan os.Signal) (*joined
 func (inv *invocation) isCoveredByOuterRun() bool {
 	mode := os.Getenv("PAWL_MODE")
 	covers := mode == "exclusive" || mode == "fair" || mode == "write" || mode == "read" && inv.shared
-	return covers && os.Getenv("PAWL_LOCK") == inv.name
+	return covers && os.Getenv("PAWL_LOCK") == inv.name && !hasInnermostRunEnded()
 }
 
 // backendHas reports whether the backend that this run reaches lists a hold of the lock.
