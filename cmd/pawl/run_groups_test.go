@@ -373,3 +373,29 @@ func TestCtrlCReachesAnAwaitedGroup(t *testing.T) {
 	c.state()
 	s.wantWorkEnded()
 }
+
+// detachingTool imitates a rootless "podman run -d", which ends while a helper stays in its process group.
+const detachingTool = `sh work </dev/null >/dev/null 2>&1 & ` + awaitWork + `; exit 3`
+
+// The output is no terminal and there is no --verbose, as in a pipeline.
+func TestNoteNamesWhatTheCommandHasLeft(t *testing.T) {
+	t.Parallel()
+	s := onFiles(t)
+	s.script("work", workScript)
+	p := s.start("run", "x", "--", "sh", "-c", detachingTool)
+	p.awaitErr("setsid -w COMMAND")
+	p.wantErr(fmt.Sprintf(`%d "sh"`, s.number("work.pid")))
+
+	s.start("run", "-n", "x", "--", "true").wantCode(1)
+	s.remove("working")
+	p.wantCode(3)
+}
+
+func TestSetsidEndsTheRunWithItsCommand(t *testing.T) {
+	t.Parallel()
+	s := onFiles(t)
+	s.script("work", workScript)
+	t.Cleanup(func() { os.Remove(s.path("working")) })
+	s.start("run", "x", "--", "setsid", "-w", "sh", "-c", detachingTool).wantCode(3)
+	s.wantWorkLeftAlone()
+}

@@ -224,10 +224,10 @@ func (p *Process) hasEndedLocked(group int) bool {
 	return err == unix.ECHILD && watchdog.Members(group) == 0
 }
 
-// Members returns the number of living processes in the groups that are awaited, or -1 where that is not known.
-func (p *Process) Members() int {
+// Members returns the living processes in the groups that are awaited, or nil where they are not known.
+func (p *Process) Members() (members []Member) {
 	if p.group == 0 {
-		return -1
+		return nil
 	}
 
 	p.mu.Lock()
@@ -236,7 +236,11 @@ func (p *Process) Members() int {
 	if !p.groups.ownEnded {
 		awaited = append(awaited, p.group)
 	}
-	return watchdog.Members(awaited...)
+	pids, _ := watchdog.MemberIDs(awaited...)
+	for _, pid := range pids {
+		members = append(members, Member{PID: pid, Name: watchdog.NameOf(pid)})
+	}
+	return members
 }
 
 // killGroups signals each group, and returns the first error.

@@ -57,6 +57,12 @@ type Result struct {
 	Signal os.Signal // nil: it exited
 }
 
+// Member is a process of the command.
+type Member struct {
+	PID  int
+	Name string // without arguments, which may be secret
+}
+
 // NotFound and NotExecutable are the exit codes of shells for a command that could not be started.
 const (
 	NotExecutable = 126

@@ -75,8 +75,8 @@ func Start(c Command, killAt int64) (*Process, error) {
 	return p, nil
 }
 
-// Members is not known here.
-func (p *Process) Members() int { return -1 }
+// Members returns nil, since they are not known here.
+func (p *Process) Members() []Member { return nil }
 
 // Ended is closed when the command has ended.
 func (p *Process) Ended() <-chan struct{} { return p.ended }

@@ -42,18 +42,23 @@ func processes() (pids []int) {
 
 // Members counts the processes of some groups, without zombies. It returns -1 if that is not known.
 func Members(groups ...int) int {
-	n, seen := 0, false
-	for _, pid := range processes() {
-		group, err := syscall.Getpgid(pid)
-		seen = seen || err == nil
-		if err == nil && slices.Contains(groups, group) && !ended(pid) {
-			n++
-		}
-	}
-	if !seen {
+	pids, known := MemberIDs(groups...)
+	if !known {
 		return -1
 	}
-	return n
+	return len(pids)
+}
+
+// MemberIDs returns the processes that Members counts.
+func MemberIDs(groups ...int) (pids []int, known bool) {
+	for _, pid := range processes() {
+		group, err := syscall.Getpgid(pid)
+		known = known || err == nil
+		if err == nil && slices.Contains(groups, group) && !ended(pid) {
+			pids = append(pids, pid)
+		}
+	}
+	return pids, known
 }
 
 // sessionOf returns the session of a process, or NoSession.
@@ -86,6 +91,9 @@ func statOf(pid int) stat {
 	parent, _ := strconv.Atoi(string(rest[:max(slices.Index(rest, ' '), 0)]))
 	return stat{name: string(b[begin+1 : end]), state: b[end+len(") ")], parent: parent}
 }
+
+// NameOf returns the name of a process, which has none of its arguments, or "" if that is not known.
+func NameOf(pid int) string { return statOf(pid).name }
 
 // ParentOf returns the parent of a process, or 0 if that is not known.
 func ParentOf(pid int) int { return statOf(pid).parent }

@@ -11,6 +11,12 @@ func Now() int64 { return time.Now().UnixNano() }
 // Members returns -1, for unknown, so a group that has only zombies counts as alive.
 func Members(...int) int { return -1 }
 
+// MemberIDs knows no processes.
+func MemberIDs(...int) (pids []int, known bool) { return nil, false }
+
+// NameOf returns "", for unknown.
+func NameOf(int) string { return "" }
+
 // Groups returns nil: the mark is read only on Linux.
 func (Mark) Groups([]int) []int { return nil }
 
