@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"unicode/utf8"
 )
 
 // This file decides which fields of a struct belong to a result.
@@ -75,7 +74,7 @@ func (l *layout) add(t reflect.Type, embedded part, outer []reflect.Type) {
 			l.addEmbedded(p, outer)
 		default:
 			l.parts = append(l.parts, p)
-			l.irregular = l.irregular || !field.IsExported() || strings.ContainsAny(name, "\\'\"`") || !utf8.ValidString(name)
+			l.irregular = l.irregular || !field.IsExported() || strings.ContainsAny(name, "\\'\"`")
 		}
 	}
 }

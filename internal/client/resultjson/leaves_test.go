@@ -246,6 +246,15 @@ func untypedLeaf() shape {
 		{object{"n": *big.NewInt(5)}, impossible},
 		{struct{ Total *cents }{&cents{995}}, impossible},
 		{stamped{noon, 1}, impossible},
+		{[]*cents{nil}, []any{nil}},
+		{[]cents{{995}}, impossible},
+		{[1]cents{{995}}, impossible},
+		{map[int]cents{1: {995}}, impossible},
+		{struct{ *shadowed }{}, object{}},
+		{struct {
+			promoted
+			receipt
+		}{promoted: promoted{"a"}}, impossible},
 		{ambiguous{Time: noon}, impossible},
 	}
 	var values []any

@@ -33,7 +33,7 @@ func hasLongNumber(text []byte) bool {
 // for every type, since a function for *any would miss a named interface.
 func decodeNumber(decoder *jsontext.Decoder, pointer any) error {
 	v := reflect.ValueOf(pointer).Elem()
-	if decoder.PeekKind() != jsontext.KindNumber || !isNilAny(v) {
+	if decoder.PeekKind() != jsontext.KindNumber || v.Kind() != reflect.Interface || v.Type().NumMethod() > 0 || !v.IsNil() {
 		return errors.ErrUnsupported
 	}
 	text, err := decoder.ReadValue()
@@ -41,10 +41,6 @@ func decodeNumber(decoder *jsontext.Decoder, pointer any) error {
 		v.Set(reflect.ValueOf(numberOf(json.Number(text))))
 	}
 	return err
-}
-
-func isNilAny(v reflect.Value) bool {
-	return v.Kind() == reflect.Interface && v.Type().NumMethod() == 0 && v.IsNil()
 }
 
 // numberOf returns n as the first of float64, int64, uint64 and json.Number that is printed with the same value.

@@ -48,11 +48,7 @@ func (s plainSearch) isPlain(t reflect.Type) bool {
 func (s plainSearch) isPlainPart(p part) bool {
 	for _, option := range p.options {
 		switch option {
-		case "", "omitempty":
-		case "string":
-			if !isScalar(p.Type) {
-				return false
-			}
+		case "", "omitempty", "string":
 		case "omitzero":
 			if p.Type != timeType && implements[interface{ IsZero() bool }](reflect.PointerTo(withoutPointer(p.Type))) {
 				return false

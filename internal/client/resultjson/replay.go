@@ -16,7 +16,7 @@ func lostInReplay(t reflect.Type, result reflect.Value, text []byte) string {
 	err := Unmarshal(text, replay.Interface())
 	lost := lostIn(result, replay.Elem())
 	if lost == "" && err != nil { // The error may quote the result.
-		return "a " + t.String() + ", which cannot be decoded from its JSON"
+		return "a value of type " + t.String() + ", which cannot be decoded from its JSON"
 	}
 	return lost
 }
@@ -33,7 +33,7 @@ func lostIn(result, replay reflect.Value) string {
 	case hasBothMethods(t):
 		return lostByMethods(result, replay)
 	case isEncodedByMethod(result) && !isSameByJSON(result, replay):
-		return "a " + t.String() + ", which has a method to encode it, but none to decode it"
+		return "a value of type " + t.String() + ", which has a method to encode it, but none to decode it"
 	case kind == reflect.Struct:
 		return lostInStruct(result, replay)
 	case kind == reflect.Slice, kind == reflect.Array:
@@ -53,7 +53,7 @@ func lostInInterface(result, replay reflect.Value) string {
 	case !replay.IsNil() && result.Elem().Type() == replay.Elem().Type():
 		return lostIn(result.Elem(), replay.Elem())
 	case replay.Type().NumMethod() > 0:
-		return "a " + replay.Type().String() + ", an interface whose concrete type JSON does not record"
+		return "a value of type " + replay.Type().String() + ", an interface whose concrete type JSON does not record"
 	case !isSameByJSON(result, replay):
 		return changed(result.Elem().Type())
 	}
@@ -65,7 +65,7 @@ func lostInInterface(result, replay reflect.Value) string {
 func lostByMethods(result, replay reflect.Value) string {
 	t := result.Type()
 	if !isSameByJSON(result, replay) {
-		return "a " + t.String() + ", whose JSON methods do not restore it"
+		return "a value of type " + t.String() + ", whose JSON methods do not restore it"
 	}
 	if t.Kind() != reflect.Struct {
 		return ""
@@ -202,7 +202,7 @@ func isEmpty(v reflect.Value) bool {
 	return v.IsZero()
 }
 
-func changed(t reflect.Type) string { return "a " + t.String() + ", which JSON changes" }
+func changed(t reflect.Type) string { return "a value of type " + t.String() + ", which JSON changes" }
 
 func changedUnless(same bool, t reflect.Type) string {
 	if same {
@@ -212,11 +212,11 @@ func changedUnless(same bool, t reflect.Type) string {
 }
 
 func opaqueValue(t reflect.Type) string {
-	return "a " + t.String() + ", which has only unexported fields, and no JSON methods that restore them"
+	return "a value of type " + t.String() + ", which has only unexported fields, and no JSON methods that restore them"
 }
 
 func omittedValue(t reflect.Type) string {
-	return "a " + t.String() + ", which JSON omits, as it does if two fields have one name"
+	return "a value of type " + t.String() + ", which JSON omits, as it does if two fields have one name"
 }
 
 // inField adds the field p of t to a description, unless that names a field already.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/big"
 	"net/url"
+	"reflect"
 	"strings"
 	"sync"
 	"testing"
@@ -35,14 +36,18 @@ func TestTypeThatAlwaysLosesDataIsRefused(t *testing.T) {
 	}
 	type calling struct{ Undo func() }
 	for cause, checks := range map[string][]func() error{
-		"bill.Total, a resultjson.cents, which has only unexported fields": {
+		"bill.Total, a value of type resultjson.cents, which has only unexported fields": {
 			Check[bill], Check[*bill], Check[[]*bill], Check[[1]bill], Check[struct{ Bill bill }]},
-		"embedding.Cents":        {Check[embedding]},
-		"calling.Undo, a func()": {Check[calling]},
-		"a chan int":             {Check[chan int]},
-		"a complex64":            {Check[complex64]},
-		"a complex128":           {Check[complex128]},
-		"a resultjson.written":   {Check[written]},
+		"sync.Map": {Check[struct {
+			ID    string
+			Cache sync.Map
+		}]},
+		"embedding.Cents":                      {Check[embedding]},
+		"calling.Undo, a value of type func()": {Check[calling]},
+		"type chan int, which":                 {Check[chan int]},
+		"type complex64, which":                {Check[complex64]},
+		"type complex128, which":               {Check[complex128]},
+		"type resultjson.written, which":       {Check[written]},
 	} {
 		for i, check := range checks {
 			if err := check(); err == nil || !strings.Contains(err.Error(), cause) {
@@ -159,6 +164,19 @@ func (f *forgetful) UnmarshalText(text []byte) error {
 	return nil
 }
 
+// constant is a key that is read as another one.
+type constant int
+
+func (constant) MarshalText() ([]byte, error) { return []byte("5"), nil }
+
+// neverNil reads null as zero.
+type neverNil struct{ N *int }
+
+func (n *neverNil) UnmarshalJSON([]byte) error {
+	n.N = new(0)
+	return nil
+}
+
 func TestErrorNamesTheCauseButNoContent(t *testing.T) {
 	type outcome struct{ Err error }
 	type shadowing struct {
@@ -173,17 +191,23 @@ func TestErrorNamesTheCauseButNoContent(t *testing.T) {
 	type node struct{ Next *node }
 	cycle := &node{}
 	cycle.Next = cycle
+	type Once struct{ n int } // not that of package sync
+	type named struct {
+		*promoted `json:"p"`
+	}
+	cache := &sync.Map{}
+	cache.Store(secret, 1)
 
 	for _, c := range []struct {
 		err   error
 		cause string
 	}{
-		{errorOf(t, map[string]outcome{secret: {errors.New(secret)}}), "get resultjson.outcome.Err, a error, an interface"},
+		{errorOf(t, map[string]outcome{secret: {errors.New(secret)}}), "get resultjson.outcome.Err, a value of type error, an interface"},
 		{errorOf(t, struct{ Inner outcome }{outcome{errors.New(secret)}}), "get resultjson.outcome.Err"},
 		{errorOf(t, shadowing{promoted{secret}, "b"}), "two fields have one name"},
 		{errorOf[any](t, shadowing{promoted{secret}, "b"}), "two fields have one name"},
 		{errorOf(t, Chain{Chain: &Chain{ID: secret}}), "Chain.Chain"},
-		{errorOf(t, map[string]any{secret: hiding{secret}}), "a resultjson.hiding, which has only unexported fields"},
+		{errorOf(t, map[string]any{secret: hiding{secret}}), "type resultjson.hiding, which has only unexported fields"},
 		{errorOf(t, &url.URL{User: url.User(secret)}), "url.URL.User"},
 		{errorOf(t, forgetful{"a", secret}), "forgetful.Note"},
 		{errorOf(t, halfRead{secret, 1}), "none to decode it"},
@@ -196,11 +220,70 @@ func TestErrorNamesTheCauseButNoContent(t *testing.T) {
 		{errorOf(t, padded{secret}), "padded"},
 		{errorOf(t, defaulted{secret: 1}), "defaulted"},
 		{errorOf(t, cycle), "cycle"},
+		{errorOf(t, map[time.Time]int{noon: 1, noon.In(time.FixedZone("other", 90*60)): 2}), "which JSON changes"},
+		{errorOf(t, map[constant]int{1: 1}), "the keys of"},
+		{errorOf(t, neverNil{}), "neverNil.N"},
+		{errorOf(t, map[string]struct{ inner cents }{"a": {cents{1}}}), "only unexported fields"},
+		{errorOf(t, map[string]Once{"a": {1}}), "only unexported fields"},
+		{errorOf(t, map[string]*sync.Map{"a": cache}), "only unexported fields"},
+		{errorOf(t, named{&promoted{secret}}), "panics"},
 	} {
 		if c.err == nil {
 			t.Errorf("VIOLATION: no error about %q", c.cause)
 		} else if got := c.err.Error(); !strings.Contains(got, c.cause) || strings.Contains(got, secret) {
 			t.Errorf("%q: want %q, and no content", got, c.cause)
+		}
+	}
+}
+
+// Package json reads the name a'b as a.
+func TestMalformedNameIsNotTrusted(t *testing.T) {
+	result := reflect.New(reflect.StructOf([]reflect.StructField{
+		{Name: "A", Type: reflect.TypeFor[int](), Tag: `json:"a"`},
+		{Name: "B", Type: reflect.TypeFor[int](), Tag: `json:"a'b"`},
+	})).Elem()
+	result.Field(1).SetInt(1)
+	if text, err := marshal(result.Type(), result.Interface(), ignoreWarning); err == nil {
+		t.Errorf("VIOLATION: %v is stored as %s", result, text)
+	}
+}
+
+// optional embeds a struct without methods, and has its own.
+type optional struct {
+	promoted
+	At time.Time
+}
+
+func (optional) MarshalJSON() ([]byte, error) { return []byte("null"), nil }
+
+func (*optional) UnmarshalJSON([]byte) error { return nil }
+
+func TestEmbeddedFieldsThatLoseNothingAreAccepted(t *testing.T) {
+	type Code int
+	type Plain struct{ ID string }
+	type Tagged struct {
+		Key string `json:"ID"`
+	}
+	type onlyLocks struct{ _, mu sync.Mutex }
+	for i, err := range []error{
+		errorOf(t, struct{ Code }{1}),
+		errorOf(t, optional{promoted{"a"}, noon}),
+		errorOf(t, struct{ Locks onlyLocks }{}),
+		errorOf(t, struct {
+			ID string
+			cents
+		}{"a", cents{1}}), // It is unexported, so it may be a cache.
+		errorOf[any](t, struct {
+			Plain
+			Tagged
+		}{Tagged: Tagged{"a"}}),
+		errorOf[any](t, struct {
+			Plain `json:"plain"`
+			ID    string
+		}{Plain{"a"}, "b"}),
+	} {
+		if err != nil {
+			t.Errorf("result %d: %v", i, err)
 		}
 	}
 }
@@ -259,8 +342,8 @@ func TestBigNumberBesideACacheIsReplayed(t *testing.T) {
 
 func TestPlainResultIsOnlyEncoded(t *testing.T) {
 	type line struct {
-		ID     int64 `json:"id,string"`
-		Text   string
+		ID     int64             `json:"id,string"`
+		Text   string            `json:",omitzero"`
 		Data   []byte            `json:",omitempty"`
 		Labels map[string]string `json:",omitempty"`
 		At     time.Time         `json:",omitzero"`

@@ -18,7 +18,7 @@ import (
 
 // hasReplacedBytes reports whether package json may have replaced a byte in text.
 func hasReplacedBytes(text []byte) bool {
-	return bytes.Contains(text, []byte("\ufffd")) || bytes.Contains(text, []byte(`\ufffd`))
+	return bytes.Contains(text, []byte("\ufffd"))
 }
 
 // encodeWithBytes is json.Marshal, except that it escapes those bytes.
@@ -74,17 +74,17 @@ func escapedBytes(text []byte) (offsets []int) {
 	return offsets
 }
 
-// decodeString decodes a string, also into a nil interface without methods, and leaves all else to package json.
+// decodeString decodes a string, and leaves all else to package json.
 func decodeString(decoder *jsontext.Decoder, pointer any) error {
 	v := reflect.ValueOf(pointer).Elem()
-	if decoder.PeekKind() != jsontext.KindString || !isOrdinaryString(v, decoder.Options()) && !isNilAny(v) {
+	if decoder.PeekKind() != jsontext.KindString || !isOrdinaryString(v, decoder.Options()) {
 		return errors.ErrUnsupported
 	}
 	text, err := decoder.ReadValue()
 	if err != nil {
 		return err
 	}
-	v.Set(reflect.ValueOf(unquote(text[1 : len(text)-1])).Convert(v.Type()))
+	v.SetString(unquote(text[1 : len(text)-1]))
 	return nil
 }
 

@@ -43,6 +43,24 @@ func (o *ownText) UnmarshalText(text []byte) error {
 	return nil
 }
 
+func TestStringOfAnotherTypeIsLeftToPackageJSON(t *testing.T) {
+	var got struct {
+		Text  string
+		Bytes []byte
+	}
+	err := Unmarshal([]byte(`{"Text": "\udce9", "Bytes": "YQ=="}`), &got)
+	if err != nil || got.Text != "\xe9" || string(got.Bytes) != "a" {
+		t.Errorf("VIOLATION: got %q, %v", got, err)
+	}
+}
+
+func TestMethodEncodesItsOwnString(t *testing.T) {
+	stored, err := encodeWithBytes(ownText("\xe9"))
+	if err != nil || string(stored) != "\"+\ufffd\"" {
+		t.Errorf("got %s, %v", stored, err)
+	}
+}
+
 // The latest release decodes with package json.
 func TestEscapedByteIsJSON(t *testing.T) {
 	var got string
