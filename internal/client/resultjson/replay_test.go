@@ -264,11 +264,11 @@ func TestEmbeddedFieldsThatLoseNothingAreAccepted(t *testing.T) {
 	type Tagged struct {
 		Key string `json:"ID"`
 	}
-	type onlyLocks struct{ _, mu sync.Mutex }
+	type onlyLocks struct{ mu sync.Mutex }
 	for i, err := range []error{
 		errorOf(t, struct{ Code }{1}),
 		errorOf(t, optional{promoted{"a"}, noon}),
-		errorOf(t, struct{ Locks onlyLocks }{}),
+		errorOf(t, struct{ Locks onlyLocks }{onlyLocks{mu: sync.Mutex{}}}),
 		errorOf(t, struct {
 			ID string
 			cents
@@ -354,7 +354,7 @@ func TestPlainResultIsOnlyEncoded(t *testing.T) {
 	type order struct{ Lines []*line }
 	var result order
 	for range 1000 {
-		result.Lines = append(result.Lines, &line{ID: 1, Text: "text", Data: []byte("data"), Next: &line{}})
+		result.Lines = append(result.Lines, &line{ID: 1, Text: "text", Data: []byte("data"), Next: &line{mu: sync.Mutex{}}})
 	}
 
 	// Decoding allocates for each line. The race detector empties the pools of package json at random, which costs a few.
