@@ -45,9 +45,9 @@ func hasInnermostRunEnded() bool {
 
 // outerBackendValue returns the list for the command of this process, which locks in a backend of the given kind.
 func outerBackendValue(kind string) string {
-	value := kind + "," + process.Identity()
+	entries := []string{kind + "," + process.Identity()}
 	for _, run := range livingOuterRuns() {
-		value += " " + string(run)
+		entries = append(entries, string(run))
 	}
-	return value
+	return strings.Join(entries, " ")
 }
