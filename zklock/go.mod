@@ -4,7 +4,7 @@ go 1.27.0
 
 require (
 	github.com/go-zookeeper/zk v1.0.4
-	github.com/pawl-lock/pawl v0.0.0-20270108191420-7b2c1b4e9551
+	github.com/pawl-lock/pawl v0.0.0-20270108222149-044ac9170740
 )
 
 require golang.org/x/text v0.45.0 // indirect
