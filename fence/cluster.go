@@ -8,6 +8,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/fence/sqltx"
@@ -27,15 +28,16 @@ const (
 // cached, and a wrong "no" could lose updates, while a wrong "yes" only costs a statement.
 func findCluster(ctx context.Context, db sqltx.Conn) (cluster, error) {
 	var variable string
-	// These are the session's variables and the global ones. On Percona XtraDB Cluster, only a session has wsrep_on.
-	err := db.Row(ctx, "SHOW VARIABLES WHERE variable_name IN ('group_replication_group_name', 'wsrep_on') "+
-		"AND LENGTH(value) > 0 AND value <> 'OFF'", nil, &variable, new(string))
+	// These are the session's variables and the global ones. On Percona XtraDB Cluster, only a session has wsrep_on. A session
+	// can turn that off, but not the provider.
+	err := db.Row(ctx, "SHOW VARIABLES WHERE variable_name IN ('group_replication_group_name', 'wsrep_on', 'wsrep_provider') "+
+		"AND LENGTH(value) > 0 AND value NOT IN ('OFF', 'none')", nil, &variable, new(string))
 	switch {
 	case errors.Is(err, sql.ErrNoRows):
 		return singleNode, nil
 	case sqlerr.Of(err).MySQL != 0:
 		return group, nil
-	case variable == "wsrep_on":
+	case strings.HasPrefix(variable, "wsrep_"):
 		return galera, nil
 	}
 	return group, err
