@@ -92,3 +92,11 @@ func reportAsTimeout(batch []*request) {
 		}
 	}
 }
+
+// makeRoomInPgxPool follows an interruption. A pooler is exempt: it would drop pgx's request to cancel the statement of a
+// client that is gone, and the statement would keep its session.
+func (c *conn) makeRoomInPgxPool() {
+	if c.driver.pool != nil && !c.driver.pooler.Load() {
+		dbconn.FinishClosing(c.sql)
+	}
+}

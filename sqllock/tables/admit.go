@@ -27,7 +27,8 @@ func (d *Driver) admit(ctx context.Context, class sessions.Class, key string, wr
 	}
 	began := time.Now()
 	err = write(context.WithValue(ctx, tagKey{}, slot.Tag))
-	timedOut := err != nil && ctx.Err() != nil && !errors.Is(err, driver.ErrNotDone)
+	ended := ctx.Err() != nil || errors.Is(err, context.DeadlineExceeded) // A renewal may have interrupted it.
+	timedOut := err != nil && ended && !errors.Is(err, driver.ErrNotDone)
 	mayBeRunning := timedOut || errors.Is(err, fault.ErrUnknown) || fault.Of(err).ConnLost
 	if !mayBeRunning {
 		d.sessions.Return(slot)

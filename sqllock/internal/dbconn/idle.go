@@ -37,7 +37,7 @@ func DiscardIdle(ctx context.Context, db *sql.DB, n int) {
 
 // ReplaceIdleSoon replaces n idle connections in the background, after another one has had no response within silence. Those
 // that are silent too are closed. The others may lead to a former primary whose commits stall, so they are closed as well, but
-// only once the pool has another connection.
+// only once the pool has another connection, and not while new ones are refused or hang.
 func (o *Opener) ReplaceIdleSoon(n int, silence time.Duration) {
 	running := o.replacing.Swap(true)
 	if running {
@@ -50,7 +50,7 @@ func (o *Opener) ReplaceIdleSoon(n int, silence time.Duration) {
 			return
 		}
 
-		replaced := o.opensAnother(working, 2*silence)
+		replaced := !o.refused() && !o.Connecting() && o.opensAnother(working, 2*silence)
 		for _, conn := range working {
 			if replaced {
 				Discard(conn)

@@ -17,7 +17,8 @@ var errFull = &pgconn.PgError{Code: "53300"}
 // limitedServer is a model of a database that can be full, and whose first connections can be silent.
 type limitedServer struct {
 	full   atomic.Bool
-	silent int64 // that many connections
+	hangs  atomic.Bool // new connections do
+	silent int64       // that many connections
 	opened atomic.Int64
 	closed atomic.Int64
 }
@@ -30,7 +31,11 @@ type limitedConn struct {
 
 func (*limitedServer) Driver() sqldriver.Driver { return nil }
 
-func (s *limitedServer) Connect(context.Context) (sqldriver.Conn, error) {
+func (s *limitedServer) Connect(ctx context.Context) (sqldriver.Conn, error) {
+	if s.hangs.Load() {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
 	time.Sleep(time.Millisecond)
 	if s.full.Load() {
 		return nil, errFull
@@ -85,6 +90,33 @@ func TestIdleConnectionsAreReplacedOnlyByOneThatHasOpened(t *testing.T) {
 			closed, opened := server.closed.Load(), server.opened.Load()-int64(c.idle)
 			if inUse := o.db.Stats().InUse; closed != c.closed || opened != c.opened || inUse != 0 {
 				t.Errorf("%s: %d are closed, %d opened and %d in use, want %d, %d and none", c.what, closed, opened, inUse, c.closed, c.opened)
+			}
+		})
+	}
+}
+
+func TestIdleConnectionsStayAvailableWhileNewOnesFail(t *testing.T) {
+	for what, fault := range map[string]func(*limitedServer){
+		"are refused": func(s *limitedServer) { s.full.Store(true) },
+		"hang":        func(s *limitedServer) { s.hangs.Store(true) },
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			server := new(limitedServer)
+			o := poolOf(t, 5, server)
+			o.db.SetMaxIdleConns(5)
+			conns := []*sql.Conn{connect(t, o, time.Second), connect(t, o, time.Second), connect(t, o, time.Second)}
+			fault(server)
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			o.Conn(ctx)
+			for _, conn := range conns {
+				conn.Close()
+			}
+
+			o.ReplaceIdleSoon(2, MinSilence) // The third was in use at that moment, and is no new connection.
+			synctest.Wait()
+			if idle := o.db.Stats().Idle; idle != 3 {
+				t.Errorf("while new connections %s, %d of 3 are idle", what, idle)
 			}
 		})
 	}

@@ -58,6 +58,13 @@ func (p *pacer) poll(arrived time.Time) (wait time.Duration, err error) {
 	return 0, nil
 }
 
+// isPaced reports whether the last attempt has failed.
+func (p *pacer) isPaced() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.err != nil
+}
+
 // record notes the result of an attempt.
 func (p *pacer) record(err error) {
 	p.mu.Lock()
