@@ -47,11 +47,12 @@ func Revocations(d sqltx.Dialect, tables ...Table) string {
 		names[i] = t.quoted(d)
 	}
 
-	text := "\n-- Supabase serves tables to the internet through these roles. Without them, this does nothing.\n"
+	var text strings.Builder
+	text.WriteString("\n-- Supabase serves tables to the internet through these roles. Without them, this does nothing.\n")
 	for _, role := range publicRoleNames {
 		block := fmt.Sprintf("BEGIN IF to_regrole('%s') IS NOT NULL AND current_user <> '%[1]s' THEN REVOKE ALL ON %s FROM %[1]s; END IF; END",
 			role, strings.Join(names, ", "))
-		text += "DO " + strings.ReplaceAll(literal(block), ";", `\073`) + ";\n"
+		text.WriteString("DO " + strings.ReplaceAll(literal(block), ";", `\073`) + ";\n")
 	}
-	return text
+	return text.String()
 }
