@@ -163,9 +163,9 @@ func TestOtherGroupKeepsTheLock(t *testing.T) {
 
 				p.Process.Signal(syscall.SIGTERM)
 				s.awaitSignals("TERM")
-				p.awaitErr("left; the lock is kept until then")
-				if strings.Contains(p.err.String(), " 0 processes") {
-					t.Error("pawl does not count the processes of the other group")
+				p.awaitErr("the lock is kept until then")
+				if !strings.Contains(p.err.String(), ` "sh"`) {
+					t.Error("pawl does not name the processes of the other group")
 				}
 				s.expect(1, "held by", "run", "-n", "x", "--", "true")
 
