@@ -36,8 +36,8 @@ func DiscardIdle(ctx context.Context, db *sql.DB, n int) {
 }
 
 // ReplaceIdleSoon replaces n idle connections in the background, after another one has had no response within silence. Those
-// that are silent too are closed. The others may lead to a former primary whose commits stall, so they are closed as well, but
-// only once the pool has another connection, and not while new ones are refused or hang.
+// that are silent too are closed. The others may lead to a former primary whose commits stall, so they are closed as well,
+// unless new ones are refused or hang.
 func (o *Opener) ReplaceIdleSoon(n int, silence time.Duration) {
 	running := o.replacing.Swap(true)
 	if running {
@@ -46,18 +46,28 @@ func (o *Opener) ReplaceIdleSoon(n int, silence time.Duration) {
 	o.life.Go(func() {
 		defer o.replacing.Store(false)
 		working := o.takeResponding(n, silence)
-		if len(working) == 0 {
-			return
+		if len(working) > 0 && !o.refused() && !o.hangs(silence) {
+			o.replace(working, 2*silence)
 		}
-
-		replaced := !o.refused() && !o.Connecting() && o.opensAnother(working, 2*silence)
 		for _, conn := range working {
-			if replaced {
-				Discard(conn)
-			}
 			conn.Close()
 		}
 	})
+}
+
+// replace closes connections that work, but the last keptIdle only once the pool has another. To keep all of them that long
+// would add to the sessions of a server in trouble, since other calls open new ones meanwhile.
+func (o *Opener) replace(working []*sql.Conn, timeout time.Duration) {
+	last := working[:min(len(working), keptIdle)]
+	for _, conn := range working[len(last):] {
+		Discard(conn)
+	}
+
+	if o.opensAnother(last, timeout) {
+		for _, conn := range last {
+			Discard(conn)
+		}
+	}
 }
 
 // takeResponding takes n connections from the pool at once, and returns those that respond in time. It closes the others.

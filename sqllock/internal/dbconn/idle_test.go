@@ -65,11 +65,11 @@ func TestIdleConnectionsAreReplacedOnlyByOneThatHasOpened(t *testing.T) {
 	}{
 		{what: "all are silent", limit: 5, idle: 3, silent: 3, closed: 3},
 		{what: "all respond", limit: 5, idle: 3, closed: 3, opened: 1},
-		{what: "all respond in a full pool", limit: 3, idle: 3, closed: 3, opened: 1},
+		{what: "all respond in a full pool", limit: 2, idle: 2, closed: 2, opened: 1},
 		{what: "a pool of one", limit: 1, idle: 1},
-		{what: "a full server", limit: 5, idle: 3, full: true},
+		{what: "a full server", limit: 5, idle: 4, full: true, closed: 2},
 		{what: "a full server, and one is silent", limit: 5, idle: 3, silent: 1, full: true, closed: 1},
-		{what: "a full server and a full pool", limit: 3, idle: 3, full: true, closed: 1},
+		{what: "a full server and a full pool", limit: 2, idle: 2, full: true, closed: 1},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			server := &limitedServer{silent: c.silent}
@@ -120,4 +120,22 @@ func TestIdleConnectionsStayAvailableWhileNewOnesFail(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The replacement itself makes other calls connect, since it takes the idle connections. If that ended it, the pool would grow.
+func TestIdleConnectionsAreReplacedWhileAnotherCallConnects(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server := new(limitedServer)
+		o := poolOf(t, 5, server)
+		old := connect(t, o, time.Second)
+		go func() { connect(t, o, time.Second).Close() }()
+		synctest.Wait()
+		old.Close()
+
+		o.ReplaceIdleSoon(1, MinSilence)
+		time.Sleep(MinSilence)
+		if closed := server.closed.Load(); closed != 1 {
+			t.Errorf("%d connections are closed, want the old one", closed)
+		}
+	})
 }
