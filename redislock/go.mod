@@ -3,7 +3,7 @@ module github.com/pawl-lock/pawl/redislock
 go 1.27.0
 
 require (
-	github.com/pawl-lock/pawl v0.0.0-20270109003116-11010e957abf
+	github.com/pawl-lock/pawl v0.0.0-20270109015045-be33eca04c2f
 	github.com/redis/rueidis v1.0.80
 )
 
