@@ -183,7 +183,8 @@ func (c *Client) addChange(ctx context.Context, job string) error {
 // lockAsOperator acquires a mutex that guards an entry, without the caller's options and hooks. unlock is never nil. It
 // releases in the background, since ctx would not bound that.
 func (c *Client) lockAsOperator(ctx context.Context, name string) (unlock func(), err error) {
-	locks := c.client(Options{TTL: changesLockTTL, Span: maxSpan, Holder: c.opts.Holder, Logger: c.opts.Logger})
+	ttl := min(changesLockTTL, c.opts.TTL) // The backend may allow no longer one than the caller uses.
+	locks := c.client(Options{TTL: ttl, Span: maxSpan, Holder: c.opts.Holder, Logger: c.opts.Logger})
 	l, err := locks.Mutex(name).obtain(ctx, modeWait)
 	if err != nil {
 		return func() {}, err

@@ -7,9 +7,13 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/memlock"
+	"github.com/pawl-lock/pawl/redlock"
 )
 
 // wantRerunWithin requests a rerun of a job's first tick, and checks when it starts.
@@ -252,5 +256,22 @@ func TestTakeoverFollowsAPauseThatEndsWithoutANotification(t *testing.T) {
 		wantIs(s, s.operator.ResumeJob(s.ctx, "job0"), nil)
 		time.Sleep(21 * time.Second)
 		s.wantRuns("job", 1, 0, 2)
+	})
+}
+
+func TestOperatorOfABackendThatAllowsOnlyShortTTLs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const ttl = 2 * time.Second
+		quorum := redlock.New([]driver.Driver{memlock.New(), memlock.New(), memlock.New()}, &redlock.Options{MaxTTL: ttl, Durable: true})
+		defer quorum.Close()
+		locks := pawl.New(quorum).With(pawl.Options{TTL: ttl})
+		defer locks.Close()
+
+		job, tick := locks.Schedule("job", time.Hour), time.Now()
+		wantIs(t, job.RunTick(t.Context(), tick, 0, failWith(errNoPaper)), errNoPaper)
+		wantIs(t, locks.PauseJob(t.Context(), "job", "", ""), nil)
+		wantIs(t, locks.ResumeJob(t.Context(), "job"), nil)
+		wantIs(t, locks.RerunJob(t.Context(), "job", tick, 1), nil)
+		wantIs(t, job.RunTick(t.Context(), tick, 0, nothing), nil)
 	})
 }
