@@ -1,0 +1,48 @@
+package due
+
+import (
+	"testing"
+	"time"
+
+	"github.com/pawl-lock/pawl/internal/client/history"
+	"github.com/pawl-lock/pawl/internal/client/plan"
+)
+
+// The job may change between the decision of an idle node and its acquisition of the locks.
+func TestTakeoverIsDecidedAgainWithItsLocks(t *testing.T) {
+	tick := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
+	now := tick.Add(time.Minute)
+	rules := Rules{Plan: plan.Every(time.Hour), Attempts: 2}
+	for name, c := range map[string]struct {
+		change func(*history.Entries)
+		want   Action
+	}{
+		"nothing has changed":    {func(*history.Entries) {}, Run},
+		"the job is paused":      {func(e *history.Entries) { e.Pause.Active = true }, Skip},
+		"the run has succeeded":  {func(e *history.Entries) { e.History.Last.Outcome = history.Succeeded }, Skip},
+		"a rerun has died since": {func(e *history.Entries) { e.History.Last.Rerun, e.History.Last.Attempt = 2, 2 }, Skip},
+	} {
+		e := &history.Entries{History: history.History{Version: 1}}
+		e.History.AddLifetime(tick, rules.Keep(tick))
+		e.History.SetLast(history.Run{Tick: tick, Started: tick, Attempt: 1, Outcome: history.Died})
+		c.change(e)
+		e.History.Remember(rules.Plan, now)
+		if d := rules.Admit(now, Claim{Tick: tick, Resumed: true, Entries: e}); d.Action != c.want {
+			t.Errorf("%s: got %+v, want the action %q", name, d, c.want)
+		}
+	}
+}
+
+// A rerun has returned an error, but the function of the first attempt may still be executing.
+func TestNoRetryBesideAnAbandonedRun(t *testing.T) {
+	tick := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
+	rules := Rules{Plan: plan.Every(time.Hour), Retries: 3}
+	for abandoned, want := range map[bool]Action{false: Run, true: Skip} {
+		e := &history.Entries{}
+		e.History.SetLast(history.Run{Tick: tick, Attempt: 1, Outcome: history.Failed, Final: true, Abandoned: abandoned})
+		e.History.SetLast(history.Run{Tick: tick, Attempt: 2, Rerun: 2, Outcome: history.Failed, Final: true, Retryable: true})
+		if d := rules.Again(tick.Add(time.Minute), tick, e); d.Action != want {
+			t.Errorf("abandoned %v: got %+v, want the action %q", abandoned, d, want)
+		}
+	}
+}
