@@ -143,3 +143,21 @@ func TestOnceThatEndsDuringAHoldBackReplacesNoResult(t *testing.T) {
 		}
 	})
 }
+
+func TestOnceThatEndsDuringAHoldBackIsRecordedBeforeItReturns(t *testing.T) {
+	inWorld(t, func(t *world) {
+		c, wire := t.process()
+		pawl.Once(t.Context(), c, "x", time.Hour, func(context.Context) (int, error) {
+			t.store.Expire("x")
+			holdBack(wire, 20*time.Second)
+			return 1, nil
+		})
+		c.Close()
+		time.Sleep(20 * time.Second)
+
+		other, _ := t.process()
+		got, err := pawl.Once(t.Context(), other, "x", time.Hour, func(context.Context) (int, error) { return 2, nil })
+		wantIs(t, err, nil)
+		wantSafe(t, "the result", got, 1)
+	})
+}

@@ -3,6 +3,7 @@ package spec
 import (
 	"context"
 	"errors"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -241,5 +242,65 @@ func TestListedRunWithoutARecordIsTooOldToRepeat(t *testing.T) {
 		n.shutDown()
 		f.until("31h1m") // The history still lists the run.
 		f.refused(f.observer.RerunTicks, pawl.TickSelection{Tick: f.at(0), Succeeded: true}, "too old")
+	})
+}
+
+func TestRequestForAllAddsNoRunToARerunInProgress(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		fn, calls := counted(func(context.Context, *jobNode) error {
+			time.Sleep(time.Minute)
+			return errNoPaper
+		})
+		f.startOn(nil, fn)
+		f.until("2m")
+		f.rerunAll()
+		f.until("2m30s")
+		f.rerunAll()
+		f.until("30m")
+		wantSafe(t, "calls", calls.Load(), int32(2))
+	})
+}
+
+// A node with the earlier plan has run the tick, and could not store that.
+func TestDroppedTickThatHasARecordIsNotRerun(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		var r successes
+		earlier := f.startOn(dailyAt(4), r.fn)
+		f.until("27h30m")
+		earlier.onHistory(failWith(errBroken))
+		f.startOn(dailyAt(3), r.fn)
+		f.until("28h1m")
+		earlier.shutDown()
+		f.wantOutstanding("28#0 skipped")
+
+		want(t, "the requests", f.rerunAll(), "")
+		f.until("29h")
+		r.want(t, f.at(28), 1)
+	})
+}
+
+func TestListingShowsTheRequestForAnEarlierTick(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		n := f.startOn(nil, failJob)
+		f.until("61m")
+		n.shutDown()
+		f.rerunAll()
+
+		var listed []string
+		for job, err := range f.observer.Jobs(t.Context(), "") {
+			wantIs(t, err, nil)
+			listed = append(listed, f.describe(job.OutstandingTicks()))
+		}
+		want(t, "outstanding ticks", strings.Join(listed, "; "), "1#1 failed requested, 0#1 failed requested")
+	})
+}
+
+// An operator of 2392d8fb does not write the changes either.
+func TestCheckFindsTheRequestForAnOldOutstandingTick(t *testing.T) {
+	withSite(t, func(s *site) {
+		s.run(s.addServer(0), "job", 1, time.Hour, s.failingUntil(time.Minute))
+		s.until(32*time.Hour + time.Minute)
+		s.servers[0].setFault("@job-changes", failWith(pawl.ErrDenied))
+		s.wantRerunWithin("job0", 5*time.Minute)
 	})
 }
