@@ -93,14 +93,19 @@ func rerunIsShared(p pair) {
 }
 
 // nodesShareTicks checks that no tick succeeds twice while a node of each version runs the job, and requests reruns.
+//
+// A rerun starts only while no tick is due, so a job whose ticks take its whole period has none. That period depends on the
+// backend and the machine. So each round without a rerun is followed by a job with twice the period.
 func nodesShareTicks(p pair) {
-	successes, reruns := map[string]int{}, 0
-	for begin := time.Now(); reruns == 0; {
+	const ticksPerRound = 6
+	begin, reruns := time.Now(), 0
+	for period := 500 * time.Millisecond; reruns == 0; period *= 2 {
 		if time.Since(begin) > timeout {
-			p.Fatalf("no rerun has succeeded; the successes: %v", successes)
+			p.Fatalf("no rerun has succeeded, even with a period of %v", period/2)
 		}
+		name, successes := newName(), map[string]int{}
 		for _, node := range []*peer{p.first, p.second} {
-			node.start(request{Op: "serve-job", Name: p.name, Wait: 3 * time.Second})
+			node.start(request{Op: "serve-job", Name: name, TTL: period, Wait: ticksPerRound * period})
 		}
 		for line := range strings.Lines(p.first.result().Value + p.second.result().Value) {
 			tick, attempt, _ := strings.Cut(strings.TrimSpace(line), " ")

@@ -11,10 +11,10 @@ import (
 
 func init() { ops["serve-job"] = serveJob }
 
-// serveJob is a node of a frequent job for q.Wait, and an operator who requests every rerun. The first attempt of every
-// other tick fails. It returns a line with the tick and the attempt of each success.
+// serveJob is, for q.Wait, a node of a job with the period q.TTL, and an operator who requests every rerun. The first attempt
+// of every other tick fails. It returns a line with the tick and the attempt of each success.
 func serveJob(ctx context.Context, q request) (r response, err error) {
-	const period = 500 * time.Millisecond
+	period := q.TTL
 	ctx, cancel := context.WithTimeout(ctx, q.Wait)
 	defer cancel()
 	go func() {
