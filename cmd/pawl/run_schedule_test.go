@@ -390,18 +390,42 @@ func TestCommandThatEndsInAnOutageIsNotRepeated(t *testing.T) {
 
 func TestSignalEndsTheWaitForTheRecord(t *testing.T) {
 	t.Parallel()
-	server := redistest.Start(t)
+	for _, sig := range []syscall.Signal{syscall.SIGTERM, syscall.SIGINT} {
+		t.Run(sig.String(), func(t *testing.T) {
+			t.Parallel()
+			server := redistest.Start(t)
+			f := newCronFleet(t, server.URL, "backup")
+			p := f.call()
+			f.awaitRuns(1)
+			server.Kill()
+			f.script("code", "0")
+			time.Sleep(2 * time.Second)
+
+			begin := time.Now()
+			p.Process.Signal(sig)
+			f.exit(0, "the tick may run again", p)
+			if took := time.Since(begin); took > 30*time.Second {
+				t.Errorf("it has waited for %v", took)
+			}
+		})
+	}
+}
+
+// A script starts its background jobs with SIGINT ignored, and a Ctrl-C reaches them too.
+func TestIgnoredSignalDoesNotEndTheWaitForTheRecord(t *testing.T) {
+	t.Parallel()
+	server := redistest.Start(t, "--appendonly", "yes", "--appendfsync", "always")
 	f := newCronFleet(t, server.URL, "backup")
-	p := f.call()
+	p := f.startCommand(exec.Command("sh", "-c", "trap '' INT; exec "+f.line))
 	f.awaitRuns(1)
 	server.Kill()
 	f.script("code", "0")
-	time.Sleep(2 * time.Second)
-
-	begin := time.Now()
-	p.Process.Signal(syscall.SIGTERM)
-	f.exit(0, "the tick may run again", p)
-	if took := time.Since(begin); took > 30*time.Second {
-		t.Errorf("it has waited for %v", took)
+	for range 10 {
+		time.Sleep(time.Second)
+		p.Process.Signal(syscall.SIGINT)
 	}
+	server.Restart()
+
+	f.exit(0, "", p)
+	f.want(1, "ok")
 }
