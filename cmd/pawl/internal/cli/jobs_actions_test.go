@@ -513,3 +513,55 @@ func TestChangeAppliesOnlyToThePreviewedAttempt(t *testing.T) {
 		})
 	}
 }
+
+// The repeat has failed, and somebody has requested its rerun.
+func TestRepeatedCommandAddsNoRepeat(t *testing.T) {
+	withHourlyJobs(t, func(h *hourlyJobs) {
+		h.start(1)
+		h.until(2)
+		repeat := "--rerun --succeeded --wait " + h.tick(1)
+		h.failWith(errors.New("no paper"))
+		h.jobs(repeat, 2, `attempt 2: no paper$`)
+		h.failWith(nil)
+		h.jobs("--rerun --all", 0)
+		h.jobs(repeat, 0, `1 of 1 reruns have succeeded`)
+		h.wantRuns("job0 1", 2)
+	})
+}
+
+func TestOverlapIsConfirmedOnce(t *testing.T) {
+	withHourlyJobs(t, func(h *hourlyJobs) {
+		d := h.backend.Share()
+		node := quietClient(d)
+		ctx, cancel := context.WithCancel(h.t.Context())
+		node.Schedule("job0", time.Hour).Run(ctx, func(context.Context) error {
+			d.Break(pawl.ErrUnavailable)
+			cancel()
+			return nil
+		})
+		node.Close()
+		h.until(1)
+
+		rerun := "--rerun " + h.tick(0)
+		h.jobs(rerun, exitUsage, `would overlap the rerun`, `add --attempt N for each of the attempts \[1\]`)
+		h.jobs(rerun+" --attempt 1", 0, `would overlap the rerun`, `changed 1 of 1`)
+		h.jobs(rerun, 0, `changed 1 of 1`)
+	})
+}
+
+func TestRecordOfAFailedRerunIsNoSuccess(t *testing.T) {
+	withHourlyJobs(t, func(h *hourlyJobs) {
+		h.start(1)
+		h.failUntil(1)
+		w, unlisted := &rerunWait{locks: h.locks}, &watch.Job{Name: "job0"}
+		for _, failure := range []error{errors.New("no paper"), nil} {
+			h.failWith(failure)
+			h.jobs("--rerun --all", 0)
+			time.Sleep(2 * time.Minute)
+			succeeded, err := w.hasSucceeded(h.t.Context(), unlisted, h.epoch.Add(time.Hour), 2)
+			if err != nil || succeeded != (failure == nil) {
+				t.Errorf("after a rerun that has returned %v: %t, %v", failure, succeeded, err)
+			}
+		}
+	})
+}
