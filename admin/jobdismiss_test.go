@@ -1,7 +1,9 @@
 package admin
 
 import (
+	"errors"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
@@ -40,6 +42,24 @@ func TestDismissalAppliesOnlyToTheAttemptThatWasShown(t *testing.T) {
 		time.Sleep(time.Minute)
 		s.submit(form, "dismiss", "", asAnn, http.StatusConflict)
 		s.wants(reportPage, "Outstanding1 tick")
+	})
+}
+
+// A further attempt ends after the page has checked the form, and before it acts.
+func TestActionIsRefusedAfterAFurtherAttempt(t *testing.T) {
+	inShop(t, func(s *shop) {
+		defer s.hourly("report", failing)()
+		time.Sleep(time.Minute)
+		checked := s.page.pageData(httptest.NewRequest("GET", reportPage, nil), oneJob)
+		checked.Tick = *checked.Job.Rerunnable
+		s.change(s.locks.RerunTicks, pawl.TickSelection{All: true})
+		time.Sleep(time.Minute)
+		for _, action := range []string{actionRerun, actionDismiss} {
+			checked.Action = action
+			if err := s.page.act(s.t.Context(), checked); !errors.Is(err, pawl.ErrInvalid) {
+				t.Errorf("%s of an earlier attempt: %v, want ErrInvalid", action, err)
+			}
+		}
 	})
 }
 
