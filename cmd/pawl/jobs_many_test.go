@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/url"
 	"os"
 	"os/exec"
 	"strings"
@@ -17,6 +18,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/backend"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/redislock/redistest"
 	"github.com/pawl-lock/pawl/sqllock/sqltest"
 )
@@ -127,5 +129,24 @@ func BenchmarkJobsActions(b *testing.B) {
 				}
 			})
 		}
+	}
+}
+
+func TestActionOnManyJobsNeedsOneConnection(t *testing.T) {
+	t.Parallel()
+	server := sqltest.StartPostgres(t)
+	newManyJobs(t, server.URL, 20)
+	execAll(t, server, "CREATE ROLE operator LOGIN PASSWORD 'open-sesame' CONNECTION LIMIT 1",
+		"GRANT ALL ON ALL TABLES IN SCHEMA public TO operator")
+	u, err := url.Parse(server.URL)
+	if err != nil {
+		t.Fatal(err)
+	}
+	u.User = url.UserPassword("operator", "open-sesame")
+
+	s := onURL(t, u.String())
+	for _, action := range []string{"--rerun --all", "--pause --reason upgrade", "--resume"} {
+		// The server counts a closed connection until its process has ended.
+		testkit.Eventually(t, action+" succeeds", func() bool { return s.start(strings.Fields("jobs "+action)...).code() == 0 })
 	}
 }

@@ -70,6 +70,14 @@ exits with 2 if a job has refused a tick that needs its rerun.`,
 			case actions.hasAction() && len(jobs) == 0:
 				return &failure{code: exitConflict} // readJobs has said that
 			case actions.hasAction():
+				if !actions.dryRun { // The reader's two pools would compete for the connections that a server allows.
+					locks.Close()
+					locks, _, err = g.client(c.Context())
+					if err != nil {
+						return err
+					}
+					defer locks.Close()
+				}
 				return cmp.Or(bulkAction{&actions, g, locks, r.target, prefix, jobs}.run(c), unread)
 			case asJSON:
 				return cmp.Or(printJobsJSON(c.OutOrStdout(), jobs), unread)
