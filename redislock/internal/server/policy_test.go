@@ -42,6 +42,8 @@ func TestDecideBackups(t *testing.T) {
 		"no limit":                   {one(indexMissing, unlimited), nowhere, nil},
 		"noeviction":                 {one(indexMissing, refusing), nowhere, nil},
 		"Kvrocks":                    {one(indexMissing, "kvrocks_version:2"), nowhere, nil},
+		"miniredis":                  {one(indexMissing, "total_connections_received:1 total_commands_processed:2"), nowhere, nil},
+		"only the section stats":     {one(indexMissing, "total_commands_processed:2 expired_keys:0 evicted_keys:0 keyspace_hits:0"), oneIndex, nil},
 		"a cache":                    {one(indexMissing, volatile), oneIndex, nil},
 		"a cluster of caches":        {cluster(indexMissing, volatile), indexPerSlot, nil},
 		"the node of slot 0 is down": {cluster(indexUnread, volatile), indexPerSlot, nil},

@@ -9,8 +9,8 @@ import (
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
-// This file recognizes Kvrocks and Garnet, and checks the ways in which they differ from Redis before a lock depends on
-// them.
+// This file recognizes Kvrocks, Garnet and miniredis, and checks the ways in which they differ from Redis before a lock
+// depends on them.
 
 // product is a server that speaks the protocol of Redis, but is known to differ in what locks depend on.
 type product uint8
@@ -19,6 +19,7 @@ const (
 	likeRedis product = iota // also any unknown server, and one that refuses INFO
 	kvrocks
 	garnet
+	miniredis // for tests: its FastForward would end no backup
 )
 
 func productOf(info map[string]string) product {
@@ -27,6 +28,8 @@ func productOf(info map[string]string) product {
 		return kvrocks
 	case info["garnet_version"] != "":
 		return garnet
+	case len(info) <= 3 && info["connected_clients"]+info["total_commands_processed"] != "": // It reports no more than that.
+		return miniredis
 	}
 	return likeRedis
 }
