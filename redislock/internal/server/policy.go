@@ -208,14 +208,15 @@ func wasReplica(info map[string]string) bool {
 }
 
 // replicaOffsets returns the offsets that the replicas of a primary have acknowledged. A replica that is loading its
-// first copy can confirm nothing, although the primary lists it as online, with the offset 0.
+// first copy can confirm nothing, although the primary lists it as online, with the offset 0. One without a port may stay
+// like that for ever: it is a tool that reads the stream, or the placeholder of a hosted service.
 func replicaOffsets(info map[string]string) (offsets []int64, anyLoading bool) {
 	for i := 0; info["role"] == "master" && info["slave"+strconv.Itoa(i)] != ""; i++ {
-		_, text, online := strings.Cut(info["slave"+strconv.Itoa(i)], "state=online,offset=")
+		address, text, online := strings.Cut(info["slave"+strconv.Itoa(i)], "state=online,offset=")
 		switch offset := leadingNumber(text); {
 		case !online:
 		case offset == 0 && info["master_repl_offset"] != "0":
-			anyLoading = true
+			anyLoading = anyLoading || !strings.Contains(address, ",port=0,")
 		default:
 			offsets = append(offsets, offset)
 		}

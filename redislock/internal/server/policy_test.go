@@ -134,6 +134,7 @@ func TestDecideReplicas(t *testing.T) {
 		"two that stall":    {infoOf(primary, "slave0:state=online,offset=14,lag=9 slave1:state=online,offset=14,lag=9"), 2, false},
 		"two that load":     {infoOf(primary, "slave0:state=online,offset=0,lag=0 slave1:state=online,offset=0,lag=0"), 0, true},
 		"one gets its copy": {infoOf(primary, "slave0:state=send_bulk,offset=0,lag=0 slave1:state=online,offset=90,lag=0"), 1, false},
+		"a placeholder":     {infoOf(primary, "slave0:ip=0.0.0.0,port=0,state=online,offset=0,lag=0"), 0, false},
 		"before any write":  {infoOf(primary, "master_repl_offset:0 slave0:state=online,offset=0,lag=0"), 1, false},
 		"of a replica":      {infoOf(primary, "role:slave slave0:state=online,offset=90,lag=0"), 0, false},
 	} {
