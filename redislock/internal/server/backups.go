@@ -55,7 +55,7 @@ func (s *Server) prepareBackups(ctx context.Context, r *Request, deadline time.T
 	if r.Script.backups == writesBackups && s.publishBackups(ctx, deadline) {
 		s.callOnBackups()
 	}
-	if r.Keep > 0 && s.backups().place == indexPerSlot {
+	if r.Keep > 0 && s.backups() == (backups{place: indexPerSlot}) { // If they are denied, no sweep would forget the slot.
 		s.sweeper.track(r.Keys[0], r.Keep)
 	}
 }
