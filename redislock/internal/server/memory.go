@@ -24,12 +24,14 @@ type Room struct {
 
 // roomOf estimates the room of a server with n backups of a total size. It assumes that the other keys are of equal size.
 func roomOf(info map[string]string, n, size int64) Room {
-	limit, used := leadingNumber(info["maxmemory"]), leadingNumber(info["used_memory"])
+	limit, used := leadingNumber(info["maxmemory"]), leadingNumber(info["used_memory"])-leadingNumber(info["mem_not_counted_for_evict"])
 	switch {
 	case info["maxmemory"] == "0":
 		return Room{Free: math.MaxInt64 / 2}
 	case limit == 0: // It is hidden.
 		return Room{Evictable: math.MaxInt64 / 2}
+	case evictionOf(info) == evictsNothing:
+		return Room{Free: limit - used}
 	}
 
 	var keys, withTTL int64
@@ -39,7 +41,6 @@ func roomOf(info map[string]string, n, size int64) Room {
 			keys, withTTL = keys+leadingNumber(counts), withTTL+leadingNumber(expires)
 		}
 	}
-	used -= leadingNumber(info["mem_not_counted_for_evict"])
 	others := max(used-leadingNumber(info["used_memory_startup"])-size, 0)
 	return Room{Free: limit - used, Evictable: int64(float64(others) * float64(withTTL) / float64(max(keys-n, withTTL, 1)))}
 }

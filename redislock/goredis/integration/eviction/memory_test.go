@@ -92,6 +92,19 @@ func TestMigrateRefusesIfTheBackupsDoNotFit(t *testing.T) {
 	wantAllResults(t, s)
 }
 
+// Keys with a TTL make no room there.
+func TestMigrateDoesNotFillAServerThatEvictsNothing(t *testing.T) {
+	s := startMeasured(t)
+	storeResults(t, s)
+	locktest.TurnOver(s, "any")
+	s.Do("ZADD", "pawl:backups", "+inf", "") // as a user without INFO does
+	limitMemory(s, "noeviction", usedMemory(s)+1<<20)
+
+	_, err := migrate(t, locktest.Open(t, s.URL, nil))
+	testkit.WantClass(t, "Migrate", err, pawl.ErrInvalid, "10000 results", "raise its maxmemory")
+	s.Do("SET", "app:key", "1")
+}
+
 func TestMigrateKeepsAllResultsOfAFullCache(t *testing.T) {
 	for _, policy := range []string{"volatile-lru", "volatile-random", "volatile-ttl"} {
 		t.Run(policy, func(t *testing.T) {
