@@ -58,10 +58,11 @@ type unsavedResult struct {
 	value        []string // one, or none if it was not kept
 }
 
-// backUpResults gives each result a backup. If a server has no room for them, it returns driver.ErrInvalid and writes none.
-func (d *Driver) backUpResults(ctx context.Context, what misplaced, report func(migration.Item)) error {
+// backUpResults gives a backup to each result whose key begins with prefix. If a server has no room for them, it returns
+// driver.ErrInvalid and writes none.
+func (d *Driver) backUpResults(ctx context.Context, prefix string, what misplaced, report func(migration.Item)) error {
 	run := &backupRun{Driver: d, report: report}
-	primaries, err := d.server.ScanContents(ctx, d.ownKeyPrefix(""))
+	primaries, err := d.server.ScanContents(ctx, prefix)
 	if err != nil {
 		return err
 	}
@@ -219,11 +220,14 @@ func (d *Driver) claimAndBackUp(ctx context.Context, id string) error {
 		return errClaimed
 	}
 
-	ignore := func(migration.Item) {}
-	if err := d.backUpResults(ctx, copyMisplaced, ignore); err != nil || !task.Sleep(ctx, secondPassDelay) {
+	prefix, ignore := d.ownKeyPrefix(""), func(migration.Item) {}
+	if d.layout.redisson { // The clients of every Options.Prefix share the claim.
+		prefix = ownPrefix + "{"
+	}
+	if err := d.backUpResults(ctx, prefix, copyMisplaced, ignore); err != nil || !task.Sleep(ctx, secondPassDelay) {
 		return err
 	}
-	if err := d.backUpResults(ctx, copyMisplaced, ignore); err != nil {
+	if err := d.backUpResults(ctx, prefix, copyMisplaced, ignore); err != nil {
 		return err
 	}
 	_, err := d.server.Do(ctx, server.Request{Keys: key, Args: []string{"SET", claimDone, "PX", millis(doneTTL)}})

@@ -41,7 +41,7 @@ func (d *Driver) Migrate(ctx context.Context, dryRun bool, report func(migration
 	if err := d.server.SweepAll(); err != nil {
 		return err
 	}
-	return d.backUpResults(ctx, moveMisplaced, report)
+	return d.backUpResults(ctx, d.ownKeyPrefix(""), moveMisplaced, report)
 }
 
 // NeedsMigration reports whether the server has data of stored format 1 that pawl migrate has not copied, as far as the

@@ -143,6 +143,16 @@ func TestMigrateReportsAResultThatVanishes(t *testing.T) {
 	wantOnce(t, locksOver(t, d), "payment", 2, 2)
 }
 
+func awaitScan(t *testing.T, s *redistest.Server) {
+	t.Helper()
+	testkit.Eventually(t, "the end of the scan", func() bool {
+		time.Sleep(100 * time.Millisecond)
+		reply, _ := s.Command("GET", scanKey)
+		text, _ := reply.ToString()
+		return text == "done"
+	})
+}
+
 func TestOneOfTheRunningClientsBacksUpEarlierResults(t *testing.T) {
 	t.Parallel()
 	s := startMeasured(t)
@@ -163,12 +173,7 @@ func TestOneOfTheRunningClientsBacksUpEarlierResults(t *testing.T) {
 	// This is the result of a process that has not noticed the change yet.
 	s.Do("HSET", "pawl:{late}", "kind", "once", "done", "1")
 	s.Do("PEXPIRE", "pawl:{late}", "600000")
-	testkit.Eventually(t, "the end of the scan", func() bool {
-		time.Sleep(100 * time.Millisecond)
-		reply, _ := s.Command("GET", scanKey)
-		text, _ := reply.ToString()
-		return text == "done"
-	})
+	awaitScan(t, s)
 	// One client reads each result twice, and saves it once.
 	if n := infoNumber(s, "cmdstat_evalsha:calls="); n > 3*results+1000 {
 		t.Errorf("%d scripts for %d results", n, results)
@@ -177,6 +182,29 @@ func TestOneOfTheRunningClientsBacksUpEarlierResults(t *testing.T) {
 	locktest.EvictAll(t, s)
 	wantAllResults(t, s)
 	wantOnce(t, clients[0], "late", 2, 1)
+}
+
+// In Redisson's layout, the clients of all prefixes share the index and the claim.
+func TestScanBacksUpTheResultsOfEveryRedissonPrefix(t *testing.T) {
+	t.Parallel()
+	s := redistest.Start(t)
+	open := func(prefix string) client {
+		return locksOver(t, locktest.Open(t, s.URL+"?layout=redisson", &redislock.Options{Prefix: prefix}))
+	}
+	shop, billing := open("shop:"), open("billing:")
+	wantOnce(t, shop, "payment", 1, 1)
+	wantOnce(t, billing, "payment", 1, 1)
+
+	locktest.MakeCache(s, "volatile-lru")
+	time.Sleep(11 * time.Second) // A status lasts for ten.
+	wantOnce(t, shop, "any", 1, 1)
+	testkit.Eventually(t, "a claim", func() bool { return number(s, "EXISTS", scanKey) == 1 })
+	wantOnce(t, billing, "any", 1, 1)
+	awaitScan(t, s)
+
+	locktest.EvictAll(t, s)
+	wantOnce(t, shop, "payment", 2, 1)
+	wantOnce(t, billing, "payment", 2, 1)
 }
 
 func TestDoctorWarnsOfACacheThatIsFullOfBackups(t *testing.T) {
