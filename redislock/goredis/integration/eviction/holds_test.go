@@ -13,6 +13,7 @@ import (
 	"github.com/pawl-lock/pawl/driver/drivertest"
 	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
+	"github.com/pawl-lock/pawl/redislock"
 	"github.com/pawl-lock/pawl/redislock/internal/locktest"
 	"github.com/pawl-lock/pawl/redislock/plain"
 	"github.com/pawl-lock/pawl/redislock/redistest"
@@ -174,22 +175,31 @@ func TestSemaphoreKeepsItsPermitsAndItsNewLimit(t *testing.T) {
 	}
 }
 
+// subscription says whether clients receive messages.
+type subscription bool
+
+const withMessages, noMessages subscription = true, false
+
 // sharedLayouts opens a driver for each layout that other clients use too.
-func sharedLayouts(t *testing.T, f func(t *testing.T, s *redistest.Server, open func() client, kinds []string)) {
+func sharedLayouts(t *testing.T, messages subscription, f func(t *testing.T, s *redistest.Server, open func() client, kinds []string)) {
 	t.Run("Redisson", func(t *testing.T) {
-		s := cache(t, "volatile-lru")
-		f(t, s, func() client { return locksOver(t, locktest.Open(t, s.URL+"?layout=redisson", nil)) },
+		s, o := cache(t, "volatile-lru"), &redislock.Options{NoMessages: messages == noMessages}
+		f(t, s, func() client { return locksOver(t, locktest.Open(t, s.URL+"?layout=redisson", o)) },
 			[]string{"mutex", "fair", "reader", "writer"})
 	})
 	t.Run("plain", func(t *testing.T) {
 		s := cache(t, "volatile-lru")
-		f(t, s, func() client { return locksOver(t, openPlain(t, s)) }, []string{"mutex"})
+		f(t, s, func() client {
+			d, err := plain.Open(t.Context(), s.URL, &plain.Options{Fenced: true, NoMessages: messages == noMessages})
+			must(t, "Open", err)
+			return locksOver(t, d)
+		}, []string{"mutex"})
 	})
 }
 
 // Another client may have had the lock meanwhile, so the hold does not come back.
 func TestHolderInASharedLayoutIsToldAndOthersWait(t *testing.T) {
-	sharedLayouts(t, func(t *testing.T, s *redistest.Server, open func() client, names []string) {
+	sharedLayouts(t, withMessages, func(t *testing.T, s *redistest.Server, open func() client, names []string) {
 		mine, theirs := open(), open()
 		for _, kind := range names {
 			holder, _ := kinds[kind](mine, kind)
@@ -216,8 +226,9 @@ func TestHolderInASharedLayoutIsToldAndOthersWait(t *testing.T) {
 	})
 }
 
+// A client checks its holds when its subscription begins. If that found the loss first, no release would be sent.
 func TestReleaseInASharedLayoutReportsTheLossAndFreesTheName(t *testing.T) {
-	sharedLayouts(t, func(t *testing.T, s *redistest.Server, open func() client, names []string) {
+	sharedLayouts(t, noMessages, func(t *testing.T, s *redistest.Server, open func() client, names []string) {
 		for _, kind := range names {
 			holder, _ := kinds[kind](open(), kind)
 			_, rival := kinds[kind](open(), kind)
@@ -252,7 +263,7 @@ func TestMinimumHoldSurvives(t *testing.T) {
 			wantHeld(t, "the minimum hold of "+kind, rival)
 		}
 	}
-	sharedLayouts(t, keeps)
+	sharedLayouts(t, withMessages, keeps)
 	d := oneServer(t, "volatile-lru")
 	keeps(t, d.primaries[0], func() client { return locksOver(t, d.open(t)) },
 		[]string{"mutex", "fair", "reader", "writer", "permit"})
