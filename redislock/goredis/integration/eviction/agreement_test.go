@@ -81,6 +81,26 @@ func TestMisplacedBackupsAreFound(t *testing.T) {
 			t.Error("the misplaced backup has stayed")
 		}
 	})
+	t.Run("unless there is a later backup", func(t *testing.T) {
+		s := cache(t, "volatile-lru")
+		s.Do("ZADD", "pawl:backups", "+inf", "") // Backups have begun long ago.
+		d := locktest.Open(t, s.URL, nil)
+		locks := locksOver(t, d)
+		wantOnce(t, locks, "orders", 9, 9)
+		locktest.EvictAll(t, s)
+		misplace(s)
+		must(t, "Migrate", d.Migrate(t.Context(), false, func(migration.Item) {}))
+		wantOnce(t, locks, "orders", 8, 9)
+	})
+	t.Run("unless the name is in use again", func(t *testing.T) {
+		s := redistest.Start(t)
+		acquire(t, locksOver(t, locktest.Open(t, s.URL, nil)).Mutex("orders"))
+		misplace(locktest.MakeCache(s, "volatile-lru"))
+		must(t, "Migrate", locktest.Open(t, s.URL, nil).Migrate(t.Context(), false, func(migration.Item) {}))
+		if found := s.Do("HGET", "pawl:backups:"+lock, "done"); strings.Contains(found, "once") {
+			t.Errorf("a mutex has the backup %s", found)
+		}
+	})
 }
 
 func TestNewProcessOfAClusterFollowsBackupsAfterEvictionIsOff(t *testing.T) {

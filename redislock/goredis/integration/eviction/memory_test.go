@@ -143,6 +143,42 @@ func TestMigrateReportsAResultThatVanishes(t *testing.T) {
 	wantOnce(t, locksOver(t, d), "payment", 2, 2)
 }
 
+func TestMigrateKeepsTheLatestResult(t *testing.T) {
+	t.Run("that a client without backups has stored", func(t *testing.T) {
+		s := cache(t, "volatile-lru")
+		s.Do("ZADD", "pawl:backups", "+inf", "") // Backups have begun long ago.
+		d := locktest.Open(t, s.URL, nil)
+		locks := locksOver(t, d)
+		wantOnce(t, locks, "payment", 1, 1)
+		s.Do("HSET", "pawl:{payment}", "done", "2")
+
+		_, err := migrate(t, d)
+		must(t, "Migrate", err)
+		locktest.EvictAll(t, s)
+		wantOnce(t, locks, "payment", 3, 2)
+	})
+	t.Run("that is stored and evicted during the scan", func(t *testing.T) {
+		s := redistest.Start(t)
+		wantOnce(t, locksOver(t, locktest.Open(t, s.URL, nil)), "payment", 1, 1)
+		addUser(s, hostedRules) // Without INFO, the scan keeps what it has read.
+
+		var replacing sync.Once
+		addr := redistest.StartRouter(t, func(args []string) (addr, reply string) {
+			if args[0] == "EVAL" && strings.Contains(args[1], "ARGV[1] - import('now').ms") { // the script that saves
+				replacing.Do(func() {
+					s.Do("DEL", "pawl:{payment}")
+					s.Do("HSET", "pawl:backups:pawl:{payment}", "done", fmt.Sprint(time.Now().Add(time.Hour).UnixMilli(), " 4:kind4:once4:done1:2"))
+				})
+			}
+			return s.Addr, ""
+		})
+		d := over(t, redis.NewClient(&redis.Options{Addr: addr, Username: "app", Password: "sesame"}), nil).(*redislock.Driver)
+		_, err := migrate(t, d)
+		must(t, "Migrate", err)
+		wantOnce(t, locksOver(t, d), "payment", 3, 2)
+	})
+}
+
 func awaitScan(t *testing.T, s *redistest.Server) {
 	t.Helper()
 	testkit.Eventually(t, "the end of the scan", func() bool {

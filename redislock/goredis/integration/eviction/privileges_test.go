@@ -145,6 +145,15 @@ func TestShardsBehindAProxyThatHidesINFOKeepWorking(t *testing.T) {
 	}
 }
 
+// The proxy of such a user may route keys in a way that no probe notices.
+func TestNoMergingHoldsWithoutINFO(t *testing.T) {
+	s := cache(t, "volatile-lru")
+	wantOnce(t, locksOver(t, locktest.Open(t, addUser(s, hostedRules), &redislock.Options{NoMerging: true})), "payment", 1, 1)
+	if number(s, "EXISTS", "pawl:clock", "pawl:backups") != 0 {
+		t.Errorf("a script has used a key beyond its name: %s", s.Do("KEYS", "*"))
+	}
+}
+
 func TestPlainKeysGoOnForAUserWhoMayNotWriteBackups(t *testing.T) {
 	for name, rules := range map[string]string{
 		"the ACL of 8b2f7391": "~app:* ~pawl:* resetchannels &app-channel* &pawl:* -@all +hello +ping +evalsha +eval +get +set " +
