@@ -443,3 +443,30 @@ func TestDoctorReportsASlowConfirmation(t *testing.T) {
 		t.Error("the user's own choice is reported")
 	}
 }
+
+// The router is a model of a service that responds to INFO itself, and does not let scripts call it. If that has shards, it
+// may send WAIT to any of them.
+func TestWithoutINFOInScriptsOnlyOneServerIsWaitedFor(t *testing.T) {
+	t.Parallel()
+	primary, _ := withReplicas(t, 1)
+	primary.Do("ACL", "SETUSER", "app", "on", ">sesame", "~*", "&*", "+@all", "-info")
+	addr := redistest.StartRouter(t, func(args []string) (addr, reply string) {
+		if args[0] != "INFO" {
+			return primary.Addr, ""
+		}
+		text := strings.TrimPrefix(primary.Do(args...), "txt:")
+		return "", fmt.Sprintf("$%d\r\n%s", len(text), text)
+	})
+	open := func(o goredis.Options) *pawl.Client {
+		c := redis.NewClient(&redis.Options{Addr: addr, Username: "app", Password: "sesame"})
+		t.Cleanup(func() { c.Close() })
+		return locksOver(t, goredis.New(c, &o), time.Minute)
+	}
+
+	must(t, "with shards", cycle(t, open(goredis.Options{NoMessages: true, NoMerging: true}), "orders"))
+	if n := waits(primary); n > 0 {
+		t.Errorf("%d WAITs were sent to what may be shards", n)
+	}
+	locks := open(goredis.Options{NoMessages: true})
+	testkit.Eventually(t, "a trial and a confirmation", func() bool { return cycle(t, locks, "orders") == nil && waits(primary) > 1 })
+}
