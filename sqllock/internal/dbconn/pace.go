@@ -58,11 +58,11 @@ func (p *pacer) poll(arrived time.Time) (wait time.Duration, err error) {
 	return 0, nil
 }
 
-// isPaced reports whether the last attempt has failed.
+// isPaced reports whether it is too early for another attempt.
 func (p *pacer) isPaced() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.err != nil
+	return p.err != nil && time.Now().Before(p.next)
 }
 
 // record notes the result of an attempt.

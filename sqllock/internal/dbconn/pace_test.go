@@ -100,3 +100,55 @@ func TestCallThatWaitsForAnAttemptTakesAnIdleConnection(t *testing.T) {
 		}
 	})
 }
+
+// The pool reports an idle connection, which another call takes first. So database/sql makes an attempt out of turn.
+func TestCallThatLosesTheIdleConnectionWaitsForIt(t *testing.T) {
+	for _, lostAfter := range []int{1, 2} { // that many reads of the pool's usage
+		synctest.Test(t, func(t *testing.T) {
+			server := &closingServer{attempts: new(atomic.Int64)}
+			o := poolOf(t, 0, server)
+			only := connect(t, o, time.Second)
+			server.returns = time.Now().Add(time.Hour)
+			o.Conn(t.Context())
+
+			usage, reads := o.usage, 0
+			o.usage = func() (limit, inUse, idle int) {
+				reads++
+				if reads <= lostAfter {
+					return 0, 0, 1
+				}
+				return usage()
+			}
+			time.AfterFunc(reconnectInterval/2, func() { only.Close() })
+			conn, err := o.Conn(t.Context())
+			if err != nil {
+				t.Fatal(err)
+			}
+			conn.Close()
+			if n, want := server.attempts.Load()-2, int64(lostAfter-1); n != want {
+				t.Errorf("%d further attempts, want %d", n, want)
+			}
+		})
+	}
+}
+
+// If the hook PrepareConn of a pgxpool fails, the connection can stay idle, and each call for it gets that error.
+func TestCallGetsTheErrorOfAnIdleConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server := closingServer{returns: time.Now().Add(time.Hour), attempts: new(atomic.Int64)}
+		o := poolOf(t, 0, server)
+		o.Conn(t.Context())
+		o.usage = func() (limit, inUse, idle int) { return 0, 0, 1 }
+
+		began := time.Now()
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		defer cancel()
+		_, err := o.Conn(ctx)
+		if took := time.Since(began); !errors.Is(err, io.EOF) || took > 2*reconnectInterval {
+			t.Errorf("got %v after %v, want the pool's error within two intervals", err, took)
+		}
+		if n := server.attempts.Load(); n > int64(reconnectInterval/pacedPoll) {
+			t.Errorf("the pool was called %d times", n)
+		}
+	})
+}
