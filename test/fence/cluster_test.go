@@ -144,6 +144,30 @@ func TestMariaDBMemberChecksTheClaimOfAFailedFunction(t *testing.T) {
 	wantStatements(t, sqltx.Std(second.DB), statements)
 }
 
+// Do examines a pool once, on any of its sessions. That one may have turned replication off for itself.
+func TestMariaDBMemberIsRecognizedInASessionWithoutReplication(t *testing.T) {
+	t.Parallel()
+	if sqltest.UsesMySQL() { // MySQL has no Galera.
+		return
+	}
+	member := startGalera(t)[0]
+	prepare(t, &database{DB: member.DB(), Table: fence.Table{Dialect: fence.MySQL}})
+	db, lock := member.DB(), newLocks(t).Mutex("account")
+	db.SetMaxOpenConns(1)
+	_, err := db.Exec("SET SESSION wsrep_on = OFF")
+	must(t, err)
+
+	insufficient := errors.New("insufficient funds")
+	if err := fence.Do(t.Context(), db, lock, func(context.Context, *sql.Tx) error { return insufficient }); err != insufficient {
+		t.Fatalf("got %v, want the function's error", err)
+	}
+	var claims int
+	must(t, db.QueryRow("SELECT COUNT(*) FROM pawl_fence").Scan(&claims))
+	if claims != 1 {
+		t.Errorf("%d claims are committed, want that of the failed function", claims)
+	}
+}
+
 func TestMariaDBMemberLosesTheConnectionAfterAFailedFunction(t *testing.T) {
 	t.Parallel()
 	start := startGalera
