@@ -87,3 +87,21 @@ func TestNumberInAnInterfaceWithMethodsIsAnError(t *testing.T) {
 		t.Errorf("decoded as %v", v)
 	}
 }
+
+func TestNumbersBeyondTheRangeOfAFloatAreKept(t *testing.T) {
+	wantSame(t, []any{id, json.Number("1e400"), json.Number("1e-400"), json.Number("1e-9999999")})
+}
+
+func TestOnlyALongNumberNeedsTheSlowerDecoder(t *testing.T) {
+	for text, want := range map[string]bool{
+		`123456789012345`:                false,
+		`[12345678,12345678]`:            false,
+		`"a_name_of_more_than_15_bytes"`: false,
+		`1234567890123456`:               true,
+		`{"amount":12345678.12345678}`:   true,
+	} {
+		if got := hasLongNumber([]byte(text)); got != want {
+			t.Errorf("%s: got %v", text, got)
+		}
+	}
+}

@@ -364,3 +364,55 @@ func TestPlainResultIsOnlyEncoded(t *testing.T) {
 		t.Errorf("%v allocations, and %v in package json", got, direct)
 	}
 }
+
+func TestPlainContentOfAnInterfaceIsNotExamined(t *testing.T) {
+	result := map[int]string{}
+	for i := range 1000 {
+		result[i] = "text"
+	}
+	if got := testing.AllocsPerRun(20, func() { lostInJSON(reflect.ValueOf(result)) }); got > 100 {
+		t.Errorf("%v allocations", got)
+	}
+}
+
+// These names have a meaning only in the AWS SDK and in protobuf messages.
+func TestNamesOfOtherLibrariesAreOrdinary(t *testing.T) {
+	type Metadata struct{ owner string }
+	type described struct {
+		ID   string
+		Meta Metadata
+	}
+	if Check[described]() == nil {
+		t.Errorf("VIOLATION: %v is accepted", described{Meta: Metadata{"a"}})
+	}
+
+	type cached struct {
+		ID              string
+		extensionFields map[int]string
+	}
+	if err := errorOf(t, cached{"a", map[int]string{1: "b"}}); err != nil {
+		t.Error(err)
+	}
+}
+
+// writeOnly cannot be decoded. In an interface it need not be, since later callers get a string.
+type writeOnly string
+
+func (w writeOnly) MarshalText() ([]byte, error) { return []byte(w), nil }
+
+func (*writeOnly) UnmarshalText([]byte) error { return errors.ErrUnsupported }
+
+func TestScalarInAnInterfaceNeedsNoDecoder(t *testing.T) {
+	if err := errorOf[any](t, writeOnly("a")); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestValuesThatJSONCannotCompareDiffer(t *testing.T) {
+	for _, pair := range [][2]any{{1i, 2i}, {json.Number("0"), json.Number("1e400")}} {
+		a, b := reflect.ValueOf(pair[0]), reflect.ValueOf(pair[1])
+		if isSameByJSON(a, b) {
+			t.Errorf("VIOLATION: %v and %v count as the same", a, b)
+		}
+	}
+}

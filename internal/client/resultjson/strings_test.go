@@ -80,3 +80,23 @@ func TestStringsOfOtherEncodersAreRead(t *testing.T) {
 		t.Errorf("VIOLATION: got %q, %v, want %q", got, err, want)
 	}
 }
+
+func TestOtherValueForAStringIsLeftToPackageJSON(t *testing.T) {
+	var got []string
+	if err := Unmarshal([]byte(`["\udce9", null]`), &got); err != nil || !reflect.DeepEqual(got, []string{"\xe9", ""}) {
+		t.Errorf("VIOLATION: null is decoded as %q, %v", got, err)
+	}
+	for _, text := range []string{`["\udce9", 123]`, `["\udce9", "cut`} {
+		if err := Unmarshal([]byte(text), &got); err == nil {
+			t.Errorf("VIOLATION: %s is decoded as %q", text, got)
+		}
+	}
+}
+
+func TestOnlyAnEscapedByteNeedsTheSlowerDecoder(t *testing.T) {
+	for text, want := range map[string]bool{`"\ud83d\udc80"`: false, `"\\udc80"`: false, `"\udc80"`: true} {
+		if got := hasEscapedBytes([]byte(text)); got != want {
+			t.Errorf("%s: got %v", text, got)
+		}
+	}
+}
