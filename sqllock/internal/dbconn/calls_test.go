@@ -2,10 +2,13 @@ package dbconn
 
 import (
 	"context"
+	sqldriver "database/sql/driver"
 	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/pawl-lock/pawl/sqllock/internal/fault"
 )
@@ -13,6 +16,7 @@ import (
 func TestOnlyTheOldestCallIsInterrupted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := slowPool(t, 3, 0)
+		o.InterruptOldest(0) // There is none.
 		_, end := o.Begin(t.Context())
 		end()
 		oldest, end := o.Begin(t.Context())
@@ -33,6 +37,20 @@ func TestOnlyTheOldestCallIsInterrupted(t *testing.T) {
 	})
 }
 
+func TestWaitForRoomInThePoolIsNotInterrupted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := slowPool(t, 1, 0)
+		only := connect(t, o, time.Second)
+		time.AfterFunc(time.Second, func() { o.InterruptOldest(0) })
+		time.AfterFunc(2*time.Second, func() { only.Close() })
+		conn, err := o.Conn(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		conn.Close()
+	})
+}
+
 func TestCallOutlastsItsContextOnlyAfterARefusal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		server := new(limitedServer)
@@ -43,6 +61,10 @@ func TestCallOutlastsItsContextOnlyAfterARefusal(t *testing.T) {
 			defer cancel()
 			ctx, end := o.Begin(caller)
 			defer end()
+			<-caller.Done()
+			if want > 0 && ctx.Err() != nil {
+				t.Errorf("%s, the call has the error %v before its end", when, ctx.Err())
+			}
 			<-ctx.Done()
 			deadline, _ := ctx.Deadline()
 			if late := time.Since(deadline); late != want || ctx.Err() != context.DeadlineExceeded {
@@ -73,6 +95,31 @@ func TestRefusalIsWorthARetryIfThePoolHasConnections(t *testing.T) {
 		Discard(conn)
 		if _, err := o.Conn(t.Context()); fault.Of(err).Retryable() || !errors.Is(err, errFull) {
 			t.Errorf("without a connection: %v", err)
+		}
+	})
+}
+
+// deniedServer is a model of a database whose password has been changed.
+type deniedServer struct {
+	slowServer
+	changed bool
+}
+
+func (s *deniedServer) Connect(context.Context) (sqldriver.Conn, error) {
+	if s.changed {
+		return nil, &pgconn.PgError{Code: "28P01"}
+	}
+	return s.slowServer, nil
+}
+
+func TestRefusedLoginIsNotWorthARetry(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server := new(deniedServer)
+		o := poolOf(t, 3, server)
+		defer connect(t, o, time.Second).Close()
+		server.changed = true
+		if _, err := o.Conn(t.Context()); err == nil || fault.Of(err).Retryable() {
+			t.Errorf("beside a connection that is in use: %v", err)
 		}
 	})
 }

@@ -69,12 +69,13 @@ func TestIdleConnectionsAreReplacedOnlyByOneThatHasOpened(t *testing.T) {
 		{what: "a pool of one", limit: 1, idle: 1},
 		{what: "a full server", limit: 5, idle: 4, full: true, closed: 2},
 		{what: "a full server, and one is silent", limit: 5, idle: 3, silent: 1, full: true, closed: 1},
+		{what: "a full server, and a pool without a limit", idle: 2, full: true},
 		{what: "a full server and a full pool", limit: 2, idle: 2, full: true, closed: 1},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			server := &limitedServer{silent: c.silent}
 			o := poolOf(t, c.limit, server)
-			o.db.SetMaxIdleConns(c.limit)
+			o.db.SetMaxIdleConns(max(c.limit, c.idle))
 			var conns []*sql.Conn
 			for range c.idle {
 				conns = append(conns, connect(t, o, time.Second))
@@ -83,6 +84,7 @@ func TestIdleConnectionsAreReplacedOnlyByOneThatHasOpened(t *testing.T) {
 				conn.Close()
 			}
 			server.full.Store(c.full)
+			time.Sleep(MinSilence) // An attempt that has ended long ago does not hang.
 
 			o.ReplaceIdleSoon(c.idle, MinSilence)
 			o.ReplaceIdleSoon(c.idle, MinSilence) // It joins the first.
@@ -136,6 +138,20 @@ func TestIdleConnectionsAreReplacedWhileAnotherCallConnects(t *testing.T) {
 		time.Sleep(MinSilence)
 		if closed := server.closed.Load(); closed != 1 {
 			t.Errorf("%d connections are closed, want the old one", closed)
+		}
+	})
+}
+
+func TestReplacementEndsIfOthersHaveTakenTheIdleConnections(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server := new(limitedServer)
+		o := poolOf(t, 1, server)
+		defer connect(t, o, time.Second).Close()
+
+		o.ReplaceIdleSoon(1, MinSilence)
+		time.Sleep(2 * MinSilence)
+		if o.replacing.Load() || server.closed.Load() != 0 {
+			t.Errorf("it is still running: %v, and has closed %d connections", o.replacing.Load(), server.closed.Load())
 		}
 	})
 }

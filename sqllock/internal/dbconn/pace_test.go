@@ -152,3 +152,18 @@ func TestCallGetsTheErrorOfAnIdleConnection(t *testing.T) {
 		}
 	})
 }
+
+func TestFailedCheckoutIsNotRepeatedWhileAttemptsSucceed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server := &closingServer{attempts: new(atomic.Int64)}
+		o := poolOf(t, 0, server)
+		defer connect(t, o, time.Second).Close()
+		server.returns = time.Now().Add(time.Hour)
+		o.usage = func() (limit, inUse, idle int) { return 0, 0, 1 }
+
+		_, err := o.Conn(t.Context())
+		if n := server.attempts.Load() - 1; !errors.Is(err, io.EOF) || n != 1 {
+			t.Errorf("got %v after %d calls of the pool, want the error of the first", err, n)
+		}
+	})
+}
