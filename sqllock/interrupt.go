@@ -34,7 +34,7 @@ func (d *Driver) afterRenewal(ctx context.Context, requests []*request, sent dri
 	}
 	age := max(d.silence(), waited/2)
 	d.scheduler.interrupt(requests, age)
-	if !starved {
+	if !starved || d.opener.Refused() {
 		return
 	}
 

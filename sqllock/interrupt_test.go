@@ -2,12 +2,16 @@ package sqllock
 
 import (
 	"context"
+	"database/sql"
+	sqldriver "database/sql/driver"
 	"errors"
 	"fmt"
 	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/pawl-lock/pawl/driver"
 )
@@ -56,6 +60,31 @@ func TestRenewalThatTimesOutInterruptsOneCall(t *testing.T) {
 			}
 		})
 	}
+}
+
+// fullServer is a model of a database that has no connection left.
+type fullServer struct{ noServer }
+
+func (fullServer) Connect(context.Context) (sqldriver.Conn, error) {
+	return nil, &pgconn.PgError{Code: "53300"}
+}
+
+// The batch may have the last connection, and only be waiting for a slow commit.
+func TestRenewalInterruptsNoOtherNameOnAFullServer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		db := sql.OpenDB(fullServer{})
+		defer db.Close()
+		d := New(db, PostgreSQL, nil)
+		defer d.Close()
+		sent := driver.Now()
+		d.scheduler.inFlight["other"] = &attempt{began: time.Now(), cancel: func() { t.Error("the batch is interrupted") }}
+		d.connect(t.Context())
+
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+		defer cancel()
+		<-ctx.Done()
+		d.afterRenewal(ctx, []*request{d.scheduler.addRenewal("renewed")}, sent)
+	})
 }
 
 func TestOldestOfManyBatchesIsInterrupted(t *testing.T) {

@@ -50,7 +50,7 @@ func (c *call) Err() error {
 // Begin returns the context for the statements on one connection. The caller must call end after the last of them.
 func (o *Opener) Begin(ctx context.Context) (_ context.Context, end func()) {
 	c := &call{caller: ctx, began: time.Now()}
-	if o.refused() && ctx.Err() == nil {
+	if o.Refused() && ctx.Err() == nil {
 		c.Context, c.cancel = outlast(ctx, MinSilence)
 	} else {
 		c.Context, c.cancel = context.WithCancelCause(ctx)
@@ -82,8 +82,11 @@ func outlast(parent context.Context, grace time.Duration) (context.Context, cont
 
 // InterruptOldest ends the oldest call of [Opener.Begin], if that has lasted for the given time. One is enough, since its
 // successor gets a new connection. If the server has only paused, each further one would cost it a session, and a caller
-// its result.
+// its result. It ends none while the server refuses new connections, since that call may have the last.
 func (o *Opener) InterruptOldest(age time.Duration) {
+	if o.Refused() {
+		return
+	}
 	o.calls.mu.Lock()
 	defer o.calls.mu.Unlock()
 	if running := o.calls.running; len(running) > 0 && time.Since(running[0].began) >= age {

@@ -37,6 +37,27 @@ func TestOnlyTheOldestCallIsInterrupted(t *testing.T) {
 	})
 }
 
+func TestNoCallIsInterruptedAfterARefusal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server := new(limitedServer)
+		o := poolOf(t, 3, server)
+		call, end := o.Begin(t.Context())
+		defer end()
+		server.full.Store(true)
+		o.Conn(t.Context())
+
+		o.InterruptOldest(0)
+		if call.Err() != nil {
+			t.Error("a call is interrupted, although it may have the last connection")
+		}
+		time.Sleep(fullFor)
+		o.InterruptOldest(0)
+		if call.Err() == nil {
+			t.Error("no call is interrupted long after a refusal")
+		}
+	})
+}
+
 func TestWaitForRoomInThePoolIsNotInterrupted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := slowPool(t, 1, 0)

@@ -46,7 +46,7 @@ func (o *Opener) ReplaceIdleSoon(n int, silence time.Duration) {
 	o.life.Go(func() {
 		defer o.replacing.Store(false)
 		working := o.takeResponding(n, silence)
-		if len(working) > 0 && !o.refused() && !o.hangs(silence) {
+		if len(working) > 0 && !o.Refused() && !o.hangs(silence) {
 			o.replace(working, 2*silence)
 		}
 		for _, conn := range working {
