@@ -85,3 +85,31 @@ func (n *indirect) UnmarshalJSONFrom(d *jsontext.Decoder) error {
 }
 
 func TestInterfaceThatPointsToANumberIsKept(t *testing.T) { wantSame(t, indirect(id)) }
+
+// branch omits its links, which a ring restores.
+type branch struct {
+	Name   string
+	Parent *branch           `json:",omitempty"`
+	Peers  []branch          `json:",omitempty"`
+	ByName map[string]branch `json:",omitempty"`
+}
+
+func (b branch) MarshalJSON() ([]byte, error) { return json.Marshal(struct{ Name string }{b.Name}) }
+
+// ring has a branch that leads back to itself through a pointer, a slice and a map.
+type ring struct{ Branch *branch }
+
+func newRing(name string) ring {
+	b := &branch{Name: name, Peers: make([]branch, 1), ByName: map[string]branch{}}
+	b.Parent, b.Peers[0].Peers, b.ByName[name] = b, b.Peers, branch{ByName: b.ByName}
+	return ring{b}
+}
+
+func (r *ring) UnmarshalJSON(text []byte) error {
+	var decoded struct{ Branch branch }
+	err := json.Unmarshal(text, &decoded)
+	*r = newRing(decoded.Branch.Name)
+	return err
+}
+
+func TestCycleThatMethodsOmitAndRestoreIsKept(t *testing.T) { wantKept(t, newRing("a")) }

@@ -14,44 +14,66 @@ import (
 func lostInReplay(t reflect.Type, result reflect.Value, text []byte) string {
 	replay := reflect.New(t)
 	err := Unmarshal(text, replay.Interface())
-	lost := lostIn(result, replay.Elem())
+	lost := comparison{}.lostIn(result, replay.Elem())
 	if lost == "" && err != nil { // The error may quote the result.
 		return "a value of type " + t.String() + ", which cannot be decoded from its JSON"
 	}
 	return lost
 }
 
-func lostIn(result, replay reflect.Value) string {
+// comparison remembers the references that it has followed. JSON has no cycle, but a method may omit one that another
+// restores.
+type comparison map[references]bool
+
+type references struct {
+	typ            reflect.Type
+	result, replay uintptr
+}
+
+// follow notes two values that are about to be compared, and reports whether they are new.
+func (c comparison) follow(result, replay reflect.Value) bool {
+	if kind := result.Kind(); kind != reflect.Pointer && kind != reflect.Slice && kind != reflect.Map {
+		return true
+	}
+	r := references{result.Type(), result.Pointer(), replay.Pointer()}
+	isNew := !c[r]
+	c[r] = true
+	return isNew
+}
+
+func (c comparison) lostIn(result, replay reflect.Value) string {
 	t := result.Type()
 	switch kind := t.Kind(); {
+	case !c.follow(result, replay):
+		return ""
 	case kind == reflect.Interface:
-		return lostInInterface(result, replay)
+		return c.lostInInterface(result, replay)
 	case kind == reflect.Pointer && (result.IsNil() || replay.IsNil()):
 		return changedUnless(result.IsNil() == replay.IsNil(), t)
 	case kind == reflect.Pointer:
-		return lostIn(result.Elem(), replay.Elem())
+		return c.lostIn(result.Elem(), replay.Elem())
 	case hasBothMethods(t):
 		return lostByMethods(result, replay)
 	case isEncodedByMethod(result) && !isSameByJSON(result, replay):
 		return "a value of type " + t.String() + ", which has a method to encode it, but none to decode it"
 	case kind == reflect.Struct:
-		return lostInStruct(result, replay)
+		return c.lostInStruct(result, replay)
 	case kind == reflect.Slice, kind == reflect.Array:
-		return lostInList(result, replay)
+		return c.lostInList(result, replay)
 	case kind == reflect.Map:
-		return lostInMap(result, replay)
+		return c.lostInMap(result, replay)
 	case kind == reflect.Func:
 		return changedUnless(result.IsNil(), t)
 	}
 	return changedUnless(result.Equal(replay), t)
 }
 
-func lostInInterface(result, replay reflect.Value) string {
+func (c comparison) lostInInterface(result, replay reflect.Value) string {
 	switch {
 	case result.IsNil():
 		return changedUnless(replay.IsNil(), replay.Type())
 	case !replay.IsNil() && result.Elem().Type() == replay.Elem().Type():
-		return lostIn(result.Elem(), replay.Elem())
+		return c.lostIn(result.Elem(), replay.Elem())
 	case replay.Type().NumMethod() > 0:
 		return "a value of type " + replay.Type().String() + ", an interface whose concrete type JSON does not record"
 	case !isSameByJSON(result, replay):
@@ -83,7 +105,7 @@ func lostByMethods(result, replay reflect.Value) string {
 	return ""
 }
 
-func lostInStruct(result, replay reflect.Value) string {
+func (c comparison) lostInStruct(result, replay reflect.Value) string {
 	t := result.Type()
 	if hasOpaqueData(result) {
 		return opaqueValue(t)
@@ -96,8 +118,8 @@ func lostInStruct(result, replay reflect.Value) string {
 			lost = "a field of an embedded pointer, which comes back as nil if JSON has none of its fields"
 		case !a.IsValid():
 		case !p.omitted:
-			lost = lostIn(a, b)
-		case lostIn(a, b) != "":
+			lost = c.lostIn(a, b)
+		case c.lostIn(a, b) != "":
 			lost = omittedValue(p.Type)
 		}
 		if lost != "" {
@@ -107,19 +129,19 @@ func lostInStruct(result, replay reflect.Value) string {
 	return ""
 }
 
-func lostInList(result, replay reflect.Value) string {
+func (c comparison) lostInList(result, replay reflect.Value) string {
 	if result.Len() != replay.Len() {
 		return changed(result.Type())
 	}
 	for i := range result.Len() {
-		if lost := lostIn(result.Index(i), replay.Index(i)); lost != "" {
+		if lost := c.lostIn(result.Index(i), replay.Index(i)); lost != "" {
 			return lost
 		}
 	}
 	return ""
 }
 
-func lostInMap(result, replay reflect.Value) string {
+func (c comparison) lostInMap(result, replay reflect.Value) string {
 	if result.Len() != replay.Len() {
 		return changed(result.Type())
 	}
@@ -135,7 +157,7 @@ func lostInMap(result, replay reflect.Value) string {
 		if !other.IsValid() {
 			return "the keys of a " + result.Type().String() + ", which JSON changes"
 		}
-		if lost := lostIn(value, other); lost != "" {
+		if lost := c.lostIn(value, other); lost != "" {
 			return lost
 		}
 	}

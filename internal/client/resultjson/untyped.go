@@ -38,7 +38,7 @@ func lostInJSONOfStruct(v reflect.Value) string {
 		switch field := p.in(v); {
 		case !p.omitted:
 			lost = lostInJSON(field)
-		case field.IsValid() && lostIn(field, reflect.Zero(p.Type)) != "":
+		case field.IsValid() && comparison{}.lostIn(field, reflect.Zero(p.Type)) != "":
 			lost = omittedValue(p.Type)
 		}
 		if lost != "" {
