@@ -25,6 +25,7 @@ func TestRefusalsAreClassified(t *testing.T) {
 		"ERR max number of clients reached":                                             driver.ErrNotDone,
 		"ERR Protocol error: unauthenticated multibulk length":                          driver.ErrDenied,
 		"ERR SELECT is not allowed in cluster mode":                                     driver.ErrInvalid,
+		"ERR Cluster mode is not enabled":                                               driver.ErrInvalid,
 		"ERR user_script:1: pawl: the tokens of this name are used up script: 1, on @1": driver.ErrInvalid,
 	} {
 		if err := new(Server).translate(wire.Refusal(text)); !errors.Is(err, want) {
