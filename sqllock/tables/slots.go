@@ -9,6 +9,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
+	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/sqllock/internal/fault"
 )
 
@@ -28,7 +29,21 @@ type budget struct {
 	once             sync.Once
 	releases, others slots
 
-	renewals atomic.Int32 // in progress
+	renewals      atomic.Int32 // in progress
+	reservedUntil atomic.Int64 // a driver.Instant, until which the connection of an interrupted call is kept for a renewal
+}
+
+// reservedPoll is how often a call checks whether the renewal has had its turn.
+const reservedPoll = 10 * time.Millisecond
+
+// awaitRetriedRenewal blocks while a connection is kept for the retry of a renewal.
+func (b *budget) awaitRetriedRenewal(ctx context.Context) error {
+	for driver.Now() < driver.Instant(b.reservedUntil.Load()) {
+		if !task.Sleep(ctx, reservedPoll) {
+			return fmt.Errorf("a renewal has got no connection, and goes first: %w", fault.Cause(ctx))
+		}
+	}
+	return nil
 }
 
 // priority says which part of the budget a call uses, and whether it is paced.
@@ -75,7 +90,11 @@ func (d *Driver) inBudget(ctx context.Context, p priority, f func() error) error
 	}
 
 	return d.slots(p).run(ctx, func() error {
-		if err := d.opener.AwaitRenewals(ctx, func() bool { return d.budget.renewals.Load() > 0 }); err != nil {
+		err := d.budget.awaitRetriedRenewal(ctx)
+		if err == nil {
+			err = d.opener.AwaitRenewals(ctx, func() bool { return d.budget.renewals.Load() > 0 })
+		}
+		if err != nil {
 			return fmt.Errorf("%w: %w", driver.ErrNotDone, err)
 		}
 		return f()

@@ -80,16 +80,19 @@ func outlast(parent context.Context, grace time.Duration) (context.Context, cont
 	}
 }
 
-// InterruptOldest ends the oldest call of [Opener.Begin], if that has lasted for the given time. One is enough, since its
-// successor gets a new connection. If the server has only paused, each further one would cost it a session, and a caller
-// its result. It ends none while the server refuses new connections, since that call may have the last.
-func (o *Opener) InterruptOldest(age time.Duration) {
+// InterruptOldest ends the oldest call of [Opener.Begin], if that has lasted for the given time, and reports whether it did.
+// One is enough, since its successor gets a new connection. If the server has only paused, each further one would cost it a
+// session, and a caller its result. It ends none while the server refuses new connections, since that call may have the last.
+func (o *Opener) InterruptOldest(age time.Duration) bool {
 	if o.Refused() {
-		return
+		return false
 	}
 	o.calls.mu.Lock()
 	defer o.calls.mu.Unlock()
-	if running := o.calls.running; len(running) > 0 && time.Since(running[0].began) >= age {
-		running[0].cancel(ErrInterrupted)
+	running := o.calls.running
+	if len(running) == 0 || time.Since(running[0].began) < age {
+		return false
 	}
+	running[0].cancel(ErrInterrupted)
+	return true
 }
