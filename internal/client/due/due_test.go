@@ -64,6 +64,14 @@ func withoutPeriod(h history.History) history.History {
 	return history.History{Last: h.Last, Success: h.Success, Next: h.Next}
 }
 
+// skipped returns the history of a job that has skipped its first tick, at the hour 3.
+func skipped(why history.SkipReason) history.History {
+	h := deployed(history.History{Version: 1}, 3, 2)
+	h.MarkSkipped(daily(3), at(3), why)
+	h.Remember(daily(3), at(3))
+	return h
+}
+
 var (
 	success = history.Run{Outcome: history.Succeeded, Final: true}
 	failure = history.Run{Outcome: history.Failed, Final: true, Retryable: true}
@@ -97,6 +105,11 @@ func TestDecisions(t *testing.T) {
 	}
 	var unasked history.Entries
 	asked := history.Entries{Actions: history.Actions{Request: request}}
+	againIn := func(r Rules, h history.History, p history.Pause) Decision {
+		return r.Again(at(6), at(3), &history.Entries{History: h, Pause: p})
+	}
+	superseded := ran(3, failure)
+	superseded.SetLast(history.Run{Tick: at(5), Started: at(5), Attempt: 1, Outcome: history.Succeeded})
 
 	for _, c := range []struct {
 		situation string
@@ -113,6 +126,7 @@ func TestDecisions(t *testing.T) {
 
 		{"downtime", start(plain, 80, ran(3, success), Record{}), "run 75"},
 		{"downtime, old history", start(plain, 80, withoutPeriod(ran(3, success)), record), "run 75"},
+		{"downtime at the next tick, old history", start(plain, 28, withoutPeriod(ran(3, success)), Record{}), "run 27"},
 		{"downtime, history expired", start(plain, 250, none, record), "run 243"},
 		{"downtime at the first tick", start(plain, 28, deployed(none, 3, 12), Record{}), "run 27"},
 		{"downtime after an edit", start(plain, 52, deployed(ran(5, success), 3, 12), Record{}), "run 51"},
@@ -130,11 +144,18 @@ func TestDecisions(t *testing.T) {
 		{"error, first retry", again(retrying, 3.25, failure, unasked), "run 3 as attempt 2"},
 		{"error, second retry", again(retrying, 3.25, attempt(2, failure), unasked), "wait 3 until 3.5"},
 		{"error, no retry left", again(retrying, 9, attempt(3, failure), unasked), "skip 3: failed"},
+		{"error, an edited plan has run a later tick", againIn(retrying, superseded, history.Pause{}), "skip 3: failed"},
 		{"MaxHold", again(retrying, 9, history.Run{Outcome: history.Failed, Final: true}, unasked), "skip 3: failed"},
 
 		{"death, restart", start(plain, 4, ran(3, death), Record{}), "run 3"},
 		{"death, restart, SkipMissed", start(skipping, 4, ran(3, death), Record{}), "skip 3: missed"},
 		{"start during a run, SkipMissed", start(skipping, 4, ran(3, running), Record{}), "run 3"},
+		{"death after the record", again(plain, 4, death, unasked), "skip 3: unknown"},
+		{"death, paused", again(plain, 4, death, history.Entries{Pause: paused}), "skip 3: paused"},
+
+		{"missed", againIn(plain, skipped(history.Missed), history.Pause{}), "skip 3: skipped"},
+		{"missed, paused since", againIn(plain, skipped(history.Missed), history.Pause{Active: true, Since: at(5)}), "skip 3: paused"},
+		{"skipped in a pause that is forgotten", againIn(plain, skipped(history.Paused), history.Pause{}), "skip 3: paused"},
 
 		{"request", again(plain, 4, failure, asked), "run 3 as attempt 2"},
 		{"request, served", again(plain, 4, attempt(2, failure), asked), "skip 3: failed"},
@@ -185,6 +206,13 @@ func TestAdmission(t *testing.T) {
 		return h
 	}
 	died.Version, succeeded.Version, earlier.Version = 1, 1, 1
+	lostAtItsEnd := new(withoutPeriod(ran(3, history.Run{Outcome: history.Lost, Final: true})))
+	rerunDied := new(withoutPeriod(ran(3, history.Run{Outcome: history.Died, Attempt: 2, Rerun: 2})))
+	onlyCounted := &history.History{Version: 1, Unfinished: []history.Count{{Tick: at(3), Starts: 1}}}
+	// late is a call at the hour 61, for a job that is paused since another hour.
+	late := func(h history.History, pausedAt float64) Claim {
+		return Claim{Called: at(61), History: &h, Pause: history.Pause{Active: true, Since: at(pausedAt)}}
+	}
 
 	type decide func(Rules, Claim) Decision
 	admit := func(now float64) decide { return func(r Rules, c Claim) Decision { return r.Admit(at(now), c) } }
@@ -231,6 +259,8 @@ func TestAdmission(t *testing.T) {
 		{"edited plan, before its first run", plain, admit(9), Claim{History: edited(4, 8)}, "run 3"},
 		{"no period, succeeded", plain, admit(9), Claim{History: new(withoutPeriod(*succeeded))}, "skip 3: too old"},
 		{"no period, died", plain, admit(9), Claim{History: new(withoutPeriod(*died))}, "run 3"},
+		{"no period, returned nil after a loss", plain, admit(9), Claim{History: lostAtItsEnd}, "skip 3: too old"},
+		{"no period, a rerun has died", plain, admit(9), Claim{History: rerunDied}, "skip 3: too old"},
 		{"no lifetimes, all runs listed", plain, admit(20), Claim{History: old(9)}, "run 3"},
 		{"no lifetimes, run not listed", plain, admit(20), Claim{History: old(12)}, "skip 3: too old"},
 		{"no lifetimes, skipped", plain, admit(20), Claim{History: old(12, history.Skip{First: at(3), Last: at(3)})},
@@ -243,6 +273,12 @@ func TestAdmission(t *testing.T) {
 		{"pause", plain, admit(3), Claim{Pause: paused}, "skip 3: paused, recorded"},
 		{"tick of an ended pause", plain, admit(5), Claim{Pause: resumed}, "skip 3: paused, recorded"},
 		{"tick after a pause", plain, admit(27), Claim{Tick: at(27), Pause: resumed}, "run 27"},
+		{"pause, backfill", plain, admit(61), late(deployed(*none, 3, 59), 60),
+			"skip 3: paused, recorded | skip 3: paused | skip 3: paused, recorded"},
+		{"pause, first call after an edit", plain, admit(61), late(deployed(*none, 5, 59), 60), "skip 3: paused, recorded"},
+		{"pause since before the tick", plain, admit(61), late(deployed(*none, 3, 59), 2), "skip 3: paused, recorded"},
+		{"pause, the job waits for the tick", plain, admit(61), late(deployed(*none, 3, 2), 60), "skip 3: paused, recorded"},
+		{"pause, the tick was missed", plain, admit(61), late(skipped(history.Missed), 60), "skip 3: paused, recorded"},
 
 		{"mutex held", plain, blocked, Claim{History: earlier}, "wait 3 until 27"},
 		{"mutex held, jitter", jittered, blocked, Claim{}, "wait 3 until 29 | wait 3 until 27 | wait 3 until 27"},
@@ -253,6 +289,7 @@ func TestAdmission(t *testing.T) {
 		{"mutex held, ticks closer than a handover", plain, blocked, Claim{RoundTrip: 5 * time.Hour},
 			"skip 3: overlap, recorded | wait 3 until 27 | wait 3 until 27"},
 		{"mutex held, takeover", skipping, blocked, Claim{History: died}, "wait 3"},
+		{"mutex held, takeover of a run that is not listed", skipping, blocked, Claim{History: onlyCounted}, "wait 3"},
 		{"mutex held, the other holder has not begun", skipping, blocked, Claim{Inherited: true, History: earlier},
 			"wait 3 until 27"},
 	} {
@@ -288,6 +325,72 @@ func TestAttempts(t *testing.T) {
 		r := Rules{Attempts: 2}.Attempt(history.Run{Tick: at(3), Outcome: history.Running}, &h, nil)
 		if got := fmt.Sprint(r.Attempt, " ", r.Outcome); got != c.want {
 			t.Errorf("after %+v: got %q, want %q", c.last, got, c.want)
+		}
+	}
+}
+
+// The number of an attempt names a rerun, so no two runs of a tick may have the same.
+func TestAttemptsAreNumberedAcrossReruns(t *testing.T) {
+	deleted := ran(3, success)
+	deleted.Unfinished = nil
+	unlisted := ran(3, death)
+	unlisted.Last = nil
+	// The outcome of the first attempt has arrived after that of the rerun.
+	reordered := ran(3, failure)
+	reordered.Unfinished = []history.Count{{Tick: at(3), Rerun: 2, Starts: 1}}
+
+	for _, c := range []struct {
+		situation string
+		history   history.History
+		rerun     int
+		want      string
+	}{
+		{"its record was deleted", deleted, 0, "2 running"},
+		{"its record was deleted, and a rerun has died", ran(3, history.Run{Outcome: history.Died, Attempt: 2, Rerun: 2}), 0, "3 running"},
+		{"the run that has died is no longer listed", unlisted, 0, "2 running"},
+		{"a rerun has died, and another run is listed last", reordered, 2, "3 running"},
+	} {
+		r := Rules{Attempts: 2}.Attempt(history.Run{Tick: at(3), Rerun: c.rerun, Outcome: history.Running}, &c.history, nil)
+		if got := fmt.Sprint(r.Attempt, " ", r.Outcome); got != c.want {
+			t.Errorf("%s: got %q, want %q", c.situation, got, c.want)
+		}
+	}
+}
+
+// After an outage, a takeover waits for the record of such a run.
+func TestRunLacksItsOutcomeUntilItIsRecorded(t *testing.T) {
+	for last, want := range map[history.Run]bool{running: true, death: true, {Outcome: history.Died, Final: true}: false, failure: false} {
+		h := ran(3, last)
+		for _, c := range []Claim{{Tick: at(3), History: &h}, {Tick: at(3), Resumed: true, Entries: &history.Entries{History: h}}} {
+			if got := c.LacksOutcome(); got != want {
+				t.Errorf("%s, final %v, resumed %v: got %v", last.Outcome, last.Final, c.Resumed, got)
+			}
+		}
+	}
+}
+
+func TestNodeReadsTheHistoryIfItsTickMayHaveHadARun(t *testing.T) {
+	for _, c := range []struct {
+		age       time.Duration
+		inherited bool
+		want      Evidence
+	}{
+		{0, false, Nothing},
+		{0, true, HistoryIfAtHand},
+		{time.Minute, false, HistoryIfAtHand},
+		{2 * time.Hour, false, History},
+	} {
+		if got := (Rules{Plan: daily(3)}).NeedsToAdmit(at(3).Add(c.age), Claim{Tick: at(3), Inherited: c.inherited}); got != c.want {
+			t.Errorf("%+v: got %v", c, got)
+		}
+	}
+}
+
+func TestOnlyANodeOfRunPlansARetry(t *testing.T) {
+	for caller, want := range map[history.Caller]time.Time{history.ByRun: at(4), history.ByRunTick: {}} {
+		rules := Rules{Caller: caller, Plan: daily(3), Retries: 1, RetryDelay: time.Hour}
+		if got := rules.PlannedRetry(*ran(3, failure).Last); !got.Equal(want) {
+			t.Errorf("%q: got %v, want %v", caller, got, want)
 		}
 	}
 }

@@ -46,3 +46,40 @@ func TestNoRetryBesideAnAbandonedRun(t *testing.T) {
 		}
 	}
 }
+
+// Taking the tick over instead would find the record of its first attempt.
+func TestRetryThatHasDiedIsGivenUpAtTheNextTick(t *testing.T) {
+	e := &history.Entries{History: ran(3, history.Run{Outcome: history.Died, Attempt: 2, Rerun: 2})}
+	for now, want := range map[float64]string{26: "run 3 as attempt 2", 27: "give up 3"} {
+		if d := (Rules{Plan: daily(3)}).Idle(at(now), e, time.Time{}); len(d) != 1 || describe(d[0]) != want {
+			t.Errorf("at %v: got %+v, want %q", now, d, want)
+		}
+	}
+}
+
+func TestIdleNodePollsOnlyWhileItExpectsAChange(t *testing.T) {
+	now := at(4)
+	poll := now.Add(PollInterval)
+	// The tick before the latest has failed, and a pause delays its rerun.
+	delayed := history.Entries{History: ran(-21, failure), Pause: history.Pause{Active: true},
+		Requests: []history.Request{{Version: now.UnixMicro(), Tick: at(-21), Attempt: 1}}}
+	delayed.History.SetLast(*ran(3, success).Last)
+
+	for _, c := range []struct {
+		situation           string
+		entries             history.Entries
+		notified, otherwise time.Time
+	}{
+		{"success", history.Entries{History: ran(3, success)}, time.Time{}, time.Time{}},
+		{"failure", history.Entries{History: ran(3, failure)}, time.Time{}, poll},
+		{"no node has reported the tick", history.Entries{History: deployed(history.History{}, 3, 2)}, poll, poll},
+		{"paused rerun", delayed, time.Time{}, poll},
+		{"death", history.Entries{History: ran(3, death)}, poll, poll},
+	} {
+		for isNotified, want := range map[bool]time.Time{true: c.notified, false: c.otherwise} {
+			if got := (Rules{Plan: daily(3)}).NextPoll(now, c.entries, at(3), isNotified); !got.Equal(want) {
+				t.Errorf("%s, notified %v: got %v, want %v", c.situation, isNotified, got, want)
+			}
+		}
+	}
+}
