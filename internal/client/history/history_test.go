@@ -96,7 +96,7 @@ func TestLateReportOfAnEarlierRunChangesNoLaterOne(t *testing.T) {
 }
 
 func TestRerunsDoNotDisplaceTheLatestTick(t *testing.T) {
-	h := after(attempt(20, 1, Failed))
+	h := after(attempt(19, 1, Failed), attempt(20, 1, Failed))
 	h.SetLast(attempt(9000, 1, Failed)) // of a node with a wrong clock
 	for hour := range maxRecent + 1 {
 		h.SetLast(with(attempt(float64(hour), 1, Failed), func(r *Run) { r.Started = at(20.5) }))

@@ -56,6 +56,7 @@ func TestStatusOfATick(t *testing.T) {
 		{"failed on a clock that is ahead", *after(failed), -0.5, "failed rerunnable outstanding"},
 		{"failed in a wrapper", with(*after(failed), func(h *History) { h.Caller = ByTry }), 0, "failed rerunnable"},
 		{"takeover in progress", *after(died, attempt(0, 2, Running)), 0, "running"},
+		{"a node that could not read the history is running it", *after(failed, rerun(2, Failed), attempt(0, 1, Running)), 0, "running"},
 		{"rerun in progress", *after(failed, rerun(2, Running)), 0, "running outstanding"},
 		{"repeat in progress", *after(failed, rerun(2, Succeeded), rerun(3, Running)), 0, "running"},
 		{"repeat failed, no longer listed", unlisted(after(attempt(0, 1, Succeeded), rerun(2, Failed))), 0, "failed rerunnable outstanding"},
@@ -134,6 +135,12 @@ func TestStateKeepsTheNumberOfTheLastAttempt(t *testing.T) {
 	h := after(attempt(0, 1, Failed), rerun(2, Failed))
 	h.Last, h.Earlier = nil, nil
 	want(t, "the attempt", h.Status(at(0), at(0)).Attempt, 2)
+}
+
+func TestLastSuccessIsKeptInFull(t *testing.T) {
+	h := after(attempt(0, 1, Failed), rerun(2, Succeeded))
+	h.Last, h.Earlier = nil, nil
+	want(t, "listed", h.Status(at(0), at(0)).Listed, true)
 }
 
 func TestOnlyTheLastRunOfATickIsGivenUp(t *testing.T) {

@@ -31,6 +31,13 @@ func TestEditToASlowerPlanRemembersTicksForLonger(t *testing.T) {
 	want(t, "rerunnable after a week", h.Status(at(0), at(7*24)).Rerunnable, true)
 }
 
+func TestEditToAFasterPlanForgetsNoTickSooner(t *testing.T) {
+	h := after(attempt(0, 1, Failed))
+	h.Follow(plan.Every(time.Minute), at(0.5))
+	h.Remember(plan.Every(time.Minute), at(0.5))
+	want(t, "old after a day", h.Status(at(0), at(24)).Old, false)
+}
+
 func TestWrongClockLeavesNoPendingTick(t *testing.T) {
 	h := deployed(hourly, 9000)
 	h.Follow(hourly, at(0.5))
