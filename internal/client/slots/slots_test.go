@@ -189,3 +189,50 @@ func TestEachStaysWithinThePool(t *testing.T) {
 		wantUsed(t, p, "afterwards", minSize)
 	})
 }
+
+func TestStepThatHasItsSlotGetsNoOther(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := new(Pool)
+		s := p.NewSlot(time.Hour)
+		s.Acquire(t.Context(), Tick)
+		s.Acquire(t.Context(), Finish)
+		wantUsed(t, p, "after the second call", 1)
+	})
+}
+
+func TestResponseAfterATimeoutDoesNotShortenTheBackoff(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, held := fill(t)
+		held[0].Observe(Timeout, true)
+		held[0].Observe(time.Millisecond, false)
+		held[0].Release()
+		wantUsed(t, p, "after the step", minSize)
+		time.Sleep(2 * backoff)
+		wantUsed(t, p, "after the backoff", minSize-1)
+	})
+}
+
+func TestStepWithOneRequestKeepsItsSlot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, held := fill(t)
+		enqueue(t, p, Poll, 1)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		if held[0].Each(ctx, 1, func(int) {}); ctx.Err() != nil {
+			t.Error("it has waited for a slot")
+		}
+	})
+}
+
+func TestTimeoutsDoNotMakeSlowResponsesUsual(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, held := fill(t)
+		held[0].Observe(time.Millisecond, false)
+		held[0].Observe(time.Minute, true)
+		enqueue(t, p, Poll, 10)
+		for range 8 {
+			held[1].Observe(time.Second, false)
+		}
+		wantUsed(t, p, "after slow responses", minSize)
+	})
+}
