@@ -74,7 +74,7 @@ func (n Name) String() string {
 	switch {
 	case n.Kind == Zone:
 		return n.Job + string(Zone)
-	case n.Kind == Claim && n.Rerun > 0:
+	case n.Rerun > 0:
 		return n.Job + rerunInfix + strconv.Itoa(n.Rerun) + "@" + plan.Format(n.Tick)
 	case n.Kind == Claim:
 		return n.Job + "@" + plan.Format(n.Tick)
@@ -98,9 +98,9 @@ func Parse(name string) Name {
 		return Name{Kind: Zone, Job: job}
 	}
 
-	before, after, ok := strings.CutLast(name, "@")
+	before, after, _ := strings.CutLast(name, "@")
 	tick, err := time.Parse(time.RFC3339Nano, after)
-	if !ok || err != nil {
+	if err != nil {
 		return Name{}
 	}
 	if job, ok := strings.CutPrefix(before, string(Request)); ok {
