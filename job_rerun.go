@@ -207,7 +207,7 @@ func (c *tickChange) addExtra(ctx context.Context, s history.Status) error {
 	}
 
 	extra := history.ExtraRequest{Tick: s.Tick, Attempt: s.Attempt, Succeeded: c.Succeeded, At: c.now.UTC(), Until: until.UTC()}
-	if earlier != nil && earlier.Succeeded {
+	if earlier != nil {
 		extra.Previous = earlier.Attempt
 	}
 	actions.AddExtra(extra)

@@ -88,7 +88,7 @@ func (c *tickChange) selectOutstanding(ctx context.Context) error {
 // again.
 func (c *tickChange) whyNoRerun(s history.Status) string {
 	switch tick := plan.Format(s.Tick); {
-	case !s.Rerunnable && s.Outcome == history.Succeeded && s.Skip != "":
+	case s.Outcome == history.Succeeded && s.Skip != "":
 		return "a node has run the tick " + tick + ", but could not report that. " + repeatAdvice
 	case !s.Rerunnable && s.Outcome == history.Succeeded:
 		return "the tick " + tick + " has succeeded. " + repeatAdvice
