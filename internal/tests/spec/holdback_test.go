@@ -161,3 +161,19 @@ func TestOnceThatEndsDuringAHoldBackIsRecordedBeforeItReturns(t *testing.T) {
 		wantSafe(t, "the result", got, 1)
 	})
 }
+
+// The response to the release is lost, so only the stored value tells the caller whose result is recorded.
+func TestOnceDuringAHoldBackTakesNoOtherResultForItsOwn(t *testing.T) {
+	inWorld(t, func(t *world) {
+		c, wire := t.process()
+		other, _ := t.process()
+		_, err := pawl.Once(t.Context(), c, "x", time.Hour, func(ctx context.Context) (int, error) {
+			t.store.Expire("x")
+			pawl.Once(t.Context(), other, "x", time.Hour, func(context.Context) (int, error) { return 2, nil })
+			wire.next("Release", fault{Lost: true})
+			holdBack(wire, 20*time.Second)
+			return 1, nil
+		})
+		wantText(t, err, "perhaps not recorded")
+	})
+}

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/internal/client/jobname"
+	"github.com/pawl-lock/pawl/internal/client/plan"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
@@ -127,5 +129,133 @@ func TestTryDoesNotBlameAnotherNodeForItsOwnRun(t *testing.T) {
 		wantIs(t, err, pawl.ErrHeld)
 		wantText(t, err, "2000-01-01T00:00:00Z", "by this node or another", "nothing to do")
 		want(t, "it blames another caller", strings.Contains(errText(err), "by another"), false)
+	})
+}
+
+func TestCallThatCannotReadTheHistoryGivesNoReason(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		f.startOn(nil, workFor(time.Minute))
+		job := f.failingFor("@job-rerun:", errBroken).Schedule("job", time.Hour)
+		wantIs(t, byRunTick(job, f.epoch, nothing), pawl.ErrUnavailable)
+		f.until("2m")
+		wantIs(t, byRunTick(job, f.epoch, nothing), pawl.ErrUnavailable)
+
+		// It may be a requested tick of an earlier plan.
+		other := f.epoch.Add(time.Minute)
+		wantIs(t, byRunTick(job, other, nothing), pawl.ErrUnavailable)
+		wantIs(t, byRunTick(f.failingFor("@job-rerun:", pawl.ErrDenied).Schedule("job", time.Hour), other, nothing), pawl.ErrInvalid)
+	})
+}
+
+func TestCommandStartsTheRerunOfAnotherTickOnlyIfItsOwnNeedsNothing(t *testing.T) {
+	for name, c := range map[string]struct {
+		own    jobFunc // the run of the tick 1
+		wait   time.Duration
+		ran    int // the tick, or -1
+		reason string
+	}{
+		"it has succeeded":      {succeed, 0, 0, ""},
+		"its retry is due":      {failJob, 0, 1, ""},
+		"the call waits for it": {workFor(time.Minute), time.Hour, -1, pawl.TickSucceeded},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withFleet(t, func(t *testing.T, f *fleet) {
+				wantIs(t, f.call(pawl.ScheduleOptions{}, 0, failJob), errNoPaper)
+				f.until("1h")
+				wantIs(t, f.rerun(0, 1), nil)
+				go f.call(pawl.ScheduleOptions{}, 0, c.own)
+				f.until("1h1s")
+
+				ran := -1
+				command := plan.WithCall(t.Context(), plan.Call{Time: time.Now(), AnyRerun: true})
+				job := f.observer.Schedule("job", time.Hour).With(pawl.ScheduleOptions{Retries: 1})
+				err := job.RunTick(command, f.at(1), c.wait, func(ctx context.Context) error {
+					ran = int(pawl.Tick(ctx).Sub(f.epoch).Hours())
+					return nil
+				})
+				want(t, "the tick that it has run", ran, c.ran)
+				if c.reason != "" {
+					wantTickError(t, err, c.reason)
+				}
+			})
+		})
+	}
+}
+
+func TestAbandonedRunIsRepeatedIfItsRecordIsDeleted(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		job := f.addIdle().locks.With(pawl.Options{MaxHold: time.Minute}).Schedule("job", time.Hour)
+		wantIs(t, byRunTick(job, f.epoch, takes(10*time.Minute)), pawl.ErrLost)
+		f.deleteRecord(0)
+		wantIs(t, byRunTick(job, f.epoch, nothing), nil)
+	})
+}
+
+func TestTryNeedsAPlan(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		wantIs(t, byTry(f.observer.ScheduleOn("job", nil), f.epoch, nothing), pawl.ErrInvalid)
+	})
+}
+
+func TestTickErrorSaysWhy(t *testing.T) {
+	run := &pawl.JobRun{Tick: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC), Attempt: 2, Node: "web"}
+	for text, e := range map[string]pawl.TickError{
+		"was skipped: the job was paused":                      {Reason: pawl.TickPaused},
+		"is skipped: the job is paused by ops":                 {Reason: pawl.TickPaused, Pause: &pawl.JobPause{By: "ops"}},
+		"is blocked: the job's lock is held":                   {Reason: pawl.TickBlocked},
+		"is blocked by the run of 2030-01-01T00:00:00Z on web": {Reason: pawl.TickBlocked, Run: run},
+		"been run already, and its record may have expired":    {Reason: pawl.TickSkipped},
+		"was skipped":                    {Reason: pawl.TickSkipped, Run: run},
+		"has an unknown outcome":         {Reason: pawl.TickUnknown},
+		"is running in attempt 2 on web": {Reason: pawl.TickRunning, Run: run},
+	} {
+		if got := e.Error(); !strings.HasSuffix(got, " "+text) {
+			t.Errorf("got %q, want it to end with %q", got, text)
+		}
+	}
+}
+
+func TestCallFindsOutWhatTheHolderOfItsTickIsDoing(t *testing.T) {
+	for mutexOf, reason := range map[string]string{
+		"nobody": pawl.TickRunning, "that holder": pawl.TickRunning, "another process": pawl.TickBlocked, "an earlier run": pawl.TickBlocked,
+	} {
+		t.Run(mutexOf, func(t *testing.T) {
+			withFleet(t, func(t *testing.T, f *fleet) {
+				holder := f.addIdle().locks
+				if mutexOf == "an earlier run" {
+					f.startOn(nil, workFor(day))
+				}
+				f.until("1h")
+				go pawl.Once(t.Context(), holder, jobname.OfClaim("job", f.at(1), 0), day, func(ctx context.Context) (int, error) {
+					return 0, hangs(ctx)
+				})
+				f.until("1h1s")
+				if locks := map[string]*pawl.Client{"that holder": holder, "another process": f.observer}[mutexOf]; locks != nil {
+					_, err := locks.Mutex("job").Lock(t.Context())
+					wantIs(t, err, nil)
+				}
+				f.wantRefusal(pawl.ScheduleOptions{}, 0, reason)
+			})
+		})
+	}
+}
+
+func TestCallRetriesItsTickAfterTheRunOfAnother(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		f.until("1h")
+		wantIs(t, f.call(pawl.ScheduleOptions{}, 0, failJob), errNoPaper)
+		go byRunTick(f.observer.Schedule("job", time.Hour), f.epoch, takes(time.Minute))
+		f.until("1h1s")
+		wantIs(t, f.call(pawl.ScheduleOptions{Retries: 1}, 10*time.Minute, succeed), nil)
+	})
+}
+
+func TestRerunThatIsOnlyRecordedHasAnUnknownOutcome(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		wantIs(t, f.call(pawl.ScheduleOptions{}, 0, failJob), errNoPaper)
+		wantIs(t, f.rerun(0, 1), nil)
+		wantIs(t, f.backend.PutResult(t.Context(), jobname.OfClaim("job", f.epoch, 2), []byte(`"2000-01-01T01:00:00Z"`), day), nil)
+		f.wantRefusal(pawl.ScheduleOptions{}, 0, pawl.TickUnknown)
+		want(t, "the wait for the outcome", time.Since(f.epoch), 4*time.Second)
 	})
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/client/jobname"
 	"github.com/pawl-lock/pawl/memlock"
 	"github.com/pawl-lock/pawl/redlock"
 )
@@ -274,4 +275,28 @@ func TestOperatorOfABackendThatAllowsOnlyShortTTLs(t *testing.T) {
 		wantIs(t, locks.RerunJob(t.Context(), "job", tick, 1), nil)
 		wantIs(t, job.RunTick(t.Context(), tick, 0, nothing), nil)
 	})
+}
+
+// One caller writes the changes for all that wait with it.
+func TestEveryCallerLearnsThatTheNodesWereNotNotified(t *testing.T) {
+	for _, failing := range []string{jobname.ChangesMutex, jobname.Changes.Of("")} {
+		withSite(t, func(s *site) {
+			p := s.addServer(0)
+			p.fault.Store(new(func(_ context.Context, name string) error {
+				if name == failing {
+					return pawl.ErrInvalid
+				}
+				return nil
+			}))
+			other, err := s.operator.Mutex(jobname.ChangesMutex).Lock(s.ctx)
+			wantIs(s, err, nil)
+			for _, job := range []string{"a", "b"} {
+				wantIs(s, s.operator.PauseJob(s.ctx, job, "ops", ""), nil)
+				s.jobs.Go(func() { wantIs(s, p.locks.ResumeJob(s.ctx, job), pawl.ErrUnknown) })
+			}
+			s.until(time.Second)
+			other.Unlock()
+			s.jobs.Wait()
+		})
+	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -409,4 +410,72 @@ func TestRecordedOnceIsNoLongerInDoubt(t *testing.T) {
 		once(second, 0)
 		want(s, "the time", time.Since(s.epoch), 25*time.Second)
 	})
+}
+
+// Its record does not show that it has failed, and a wrapper has no later turn in which to store that.
+func TestFailureOfAWrapperInAnOutageIsStoredAfterIt(t *testing.T) {
+	withSite(t, func(s *site) {
+		p := s.addServer(0)
+		s.outage("refusing", 5*time.Second, 45*time.Second, p)
+		wantIs(s, byTry(p.locks.Schedule("job", time.Hour), s.epoch, func(ctx context.Context) error {
+			return stuckFor(10*time.Second)(ctx, nil)
+		}), errNoPaper)
+		s.until(time.Minute)
+		s.wantOutcomes("job", pawl.OutcomeFailed)
+	})
+}
+
+// The history keeps other nodes from repeating the run.
+func TestStoppedNodeStoresARunThatItCannotRecord(t *testing.T) {
+	withSite(t, func(s *site) {
+		p := s.addServer(0)
+		ctx, stop := context.WithTimeout(s.ctx, 30*time.Second)
+		defer stop()
+		time.AfterFunc(5*time.Second, func() { p.setFault("", failWith(errBroken)) })
+		p.locks.Schedule("job", time.Hour).Run(ctx, takes(10*time.Second))
+		s.until(45 * time.Second)
+		p.setFault("job@", failWith(errBroken))
+		s.until(time.Minute)
+		s.wantOutcomes("job", pawl.OutcomeSucceeded)
+	})
+}
+
+func TestPauseIsReportedAtOnceAfterAnOutage(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		f.startOn(nil, die)
+		f.until("1m")
+		f.pause()
+		command := plan.WithCall(t.Context(), plan.Call{Time: time.Now(), SawOutage: true})
+		wantTickError(t, f.observer.Schedule("job", time.Hour).RunTick(command, f.epoch, 0, nothing), pawl.TickPaused)
+		want(t, "the time", time.Since(f.epoch), time.Minute)
+	})
+}
+
+func TestLateRecordEndsWhenItIsDenied(t *testing.T) {
+	for _, outage := range []time.Duration{0, time.Minute} {
+		withSite(t, func(s *site) {
+			var isLost atomic.Bool
+			var denials atomic.Int32
+			locks := faultyClient(&faultyBackend{backend: s.backend.Share(), try: func(context.Context) error {
+				switch {
+				case !isLost.Load():
+					return nil
+				case time.Since(s.epoch) < outage:
+					return errCertain
+				}
+				denials.Add(1)
+				return pawl.ErrDenied
+			}}).With(pawl.Options{Logger: slog.New(slog.DiscardHandler)})
+			defer locks.Close()
+
+			_, err := pawl.Once(s.ctx, locks, "payment", day, func(context.Context) (int, error) {
+				s.backend.Expire("payment")
+				isLost.Store(true)
+				return 1, nil
+			})
+			wantIs(s, err, pawl.ErrLost)
+			s.until(2 * time.Minute)
+			want(s, "denied requests", denials.Load(), int32(1))
+		})
+	}
 }

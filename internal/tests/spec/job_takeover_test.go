@@ -304,3 +304,30 @@ func TestRetryIsNotLostDuringAPoll(t *testing.T) {
 		})
 	}
 }
+
+func TestTakeoverWaitsForTheMutexWithoutALimit(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		f.startOn(nil, die)
+		f.until("1m")
+		other, err := f.observer.Mutex("job").Lock(t.Context())
+		wantIs(t, err, nil)
+		f.startOn(nil, succeed)
+		f.until("5m")
+		other.Unlock()
+		f.wantHistory("last: tick 0 attempt 2 succeeded; success: tick 0 attempt 2 succeeded; next: 1")
+	})
+}
+
+// A node has run it, and could not store that.
+func TestNodeStoresNoSkipOfATickThatHasARecord(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		f.startOn(nil, succeed).shutDown()
+		f.until("1h")
+		unreported := f.failingFor("@job:", errBroken).Schedule("job", time.Hour)
+		wantIs(t, byTry(unreported, f.at(1), failWith(errNoPaper)), errNoPaper)
+		f.until("65m")
+		f.start(pawl.ScheduleOptions{SkipMissed: true}, succeed)
+		f.until("70m")
+		f.wantRecent("0#1 succeeded")
+	})
+}

@@ -460,3 +460,56 @@ func TestOnlyALastingFailureOfTheHistoryIsLogged(t *testing.T) {
 		})
 	}
 }
+
+// onceOnly is a backend that has Once, but cannot read a result.
+type onceOnly struct{ *memlock.Driver }
+
+func (onceOnly) Result(context.Context, string) (driver.Result, error) {
+	return driver.Result{}, errors.ErrUnsupported
+}
+
+func TestScheduleOnCatchesUpWithoutReadingResults(t *testing.T) {
+	for _, wasMutex := range []bool{false, true} {
+		bubble(t, func(t *testing.T, backend *memlock.Driver, _ *pawl.Client) {
+			open := func() driver.Driver { return onceOnly{backend.Share()} }
+			first := open
+			if wasMutex {
+				first = func() driver.Driver { return mutexesOnly{backend.Share()} }
+			}
+			deploy(t, first, dailyAt(3), 4*time.Hour)
+			time.Sleep(day)
+			if deploy(t, open, dailyAt(3), time.Minute) == "" {
+				t.Errorf("recorded as a mutex %v: the missed tick has not run", wasMutex)
+			}
+		})
+	}
+}
+
+func TestNodeWithoutAHistoryCatchesUpOnlyAfterARecordOfItsPlan(t *testing.T) {
+	for record, runs := range map[string]int32{`"2000-01-02T03:00:00Z"`: 1, `"0001-01-01T00:00:00Z"`: 0, `{"total":3}`: 0} {
+		withFleet(t, func(t *testing.T, f *fleet) {
+			f.until("28h")
+			wantIs(t, f.backend.PutResult(t.Context(), "job@2000-01-01T03:00:00Z", []byte(record), day), nil)
+			fn, calls := counted(succeed)
+			f.startOn(dailyAt(3), fn)
+			wantCalls(t, calls, runs)
+		})
+	}
+}
+
+// strictMutexes fails the test if the release of a mutex has a result.
+type strictMutexes struct {
+	mutexesOnly
+	t *testing.T
+}
+
+func (d strictMutexes) Release(ctx context.Context, h driver.Hold, end driver.End) error {
+	want(d.t, "the result of a mutex", string(end.Value), "")
+	return d.mutexesOnly.Release(ctx, h, end)
+}
+
+func TestTickThatIsAMutexStoresNoResult(t *testing.T) {
+	bubble(t, func(t *testing.T, backend *memlock.Driver, _ *pawl.Client) {
+		deploy(t, func() driver.Driver { return strictMutexes{mutexesOnly{backend.Share()}, t} }, dailyAt(3), 4*time.Hour)
+	})
+}
