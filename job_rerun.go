@@ -164,9 +164,10 @@ func (c *tickChange) rerun(ctx context.Context) error {
 
 	for _, s := range c.ticks {
 		var err error
+		hasState := c.entries.History.Status(s.Tick, c.now).Rerunnable // An operator of 2392d8fb gives the tick before a job one.
 		switch {
 		case c.Succeeded && c.isRepeated(), s.Outcome == history.Succeeded && s.IsRequested():
-		case c.Succeeded, s.Skip == history.BeforeJob:
+		case c.Succeeded, s.Skip == history.BeforeJob && !hasState:
 			err = c.addExtra(ctx, s)
 		case s.Outcome == history.Running, c.All && s.AwaitsTakeover: // Its rerun has begun.
 		default:

@@ -275,3 +275,30 @@ func TestPausedJobOffersNoRerun(t *testing.T) {
 		want(t, "during the pause", f.job().Rerunnable != nil, false)
 	})
 }
+
+// An operator of 2392d8fb gives that tick a state.
+func TestTickBeforeAJobCanBeRerunAfterAnEarlierReleaseHasRequestedIt(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		f.until("12h")
+		fn, calls := counted(succeed)
+		f.startOn(dailyAt(3), fn)
+		f.rewriteHistory(func(h *history.History) {
+			h.Before = nil
+			h.States = history.States{{Tick: f.at(3), Keep: 30*day + time.Hour, Outcome: string(history.BeforeJob)}}
+		})
+		request, _ := history.Encode(time.Now().UnixMicro(), history.Request{Tick: f.at(3)})
+		for _, name := range []string{"@job-request:job@2000-01-01T03:00:00Z", "@job-rerun:job"} {
+			wantIs(t, f.backend.PutResult(t.Context(), name, request, day), nil)
+		}
+		want(t, "the withdrawal", f.dismissAll(), "3#0 skipped")
+		f.wantTickBeforeJob(3)
+
+		for range 2 {
+			wantIs(t, f.rerun(3, 0), nil)
+		}
+		f.until("12h1m")
+		wantCalls(t, calls, 1)
+		f.until("15h")
+		wantCalls(t, calls, 1)
+	})
+}
