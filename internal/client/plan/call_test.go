@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"math"
 	"testing"
 	"time"
 )
@@ -25,5 +26,14 @@ func TestOfCall(t *testing.T) {
 	}
 	if got := OfCall(Single(tick), tick.Add(-10*s)); !got.Equal(tick) {
 		t.Errorf("a call just before the first tick belongs to %v", got)
+	}
+}
+
+func TestPlanWithOneTickHasNoGap(t *testing.T) {
+	tick := time.Date(2030, 1, 31, 0, 0, 0, 0, time.UTC)
+	for _, from := range []time.Time{tick.Add(-time.Hour), tick} {
+		if gap := ShortestGap(Single(tick), from, 3); gap != math.MaxInt64 {
+			t.Errorf("from %v: got %v", from, gap)
+		}
 	}
 }

@@ -166,14 +166,23 @@ func TestOnceThatEndsDuringAHoldBackIsRecordedBeforeItReturns(t *testing.T) {
 func TestOnceDuringAHoldBackTakesNoOtherResultForItsOwn(t *testing.T) {
 	inWorld(t, func(t *world) {
 		c, wire := t.process()
-		other, _ := t.process()
-		_, err := pawl.Once(t.Context(), c, "x", time.Hour, func(ctx context.Context) (int, error) {
-			t.store.Expire("x")
-			pawl.Once(t.Context(), other, "x", time.Hour, func(context.Context) (int, error) { return 2, nil })
+		_, err := pawl.Once(t.Context(), c, "x", time.Hour, func(context.Context) (int, error) {
 			wire.next("Release", fault{Lost: true})
+			time.AfterFunc(time.Nanosecond, func() { wantIs(t, t.store.PutResult(t.Context(), "x", []byte("2"), time.Hour), nil) })
 			holdBack(wire, 20*time.Second)
 			return 1, nil
 		})
 		wantText(t, err, "perhaps not recorded")
+	})
+}
+
+func TestLockWithALaterDeadlineWaitsForAHoldBack(t *testing.T) {
+	inWorld(t, func(t *world) {
+		c, wire := t.process()
+		holdBack(wire, 20*time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), 21*time.Second)
+		defer cancel()
+		_, err := c.Mutex("x").Lock(ctx)
+		wantIs(t, err, nil)
 	})
 }

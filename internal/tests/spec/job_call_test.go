@@ -259,3 +259,47 @@ func TestRerunThatIsOnlyRecordedHasAnUnknownOutcome(t *testing.T) {
 		want(t, "the wait for the outcome", time.Since(f.epoch), 4*time.Second)
 	})
 }
+
+func TestSuccessfulCallSendsNoNeedlessRequest(t *testing.T) {
+	withSite(t, func(s *site) {
+		p := s.addServer(0)
+		wantIs(s, byRunTick(p.locks.Schedule("job", time.Hour), s.epoch, nothing), nil)
+		s.until(time.Minute)
+		want(s, "requests", p.requests.Load(), int64(11))
+	})
+}
+
+func TestUnreportedRunOfTheTickBeforeAJobIsNotCalledSkipped(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		f.until("12h")
+		f.startOn(dailyAt(3), succeed)
+		job := f.observer.ScheduleOn("job", dailyAt(3))
+		wantIs(t, byTryAndEnd(job, f.at(3), nothing), nil)
+		wantTickError(t, byRunTick(job, f.at(3), nothing), pawl.TickUnknown)
+	})
+}
+
+func TestCallDoesNotWaitForTheOutcomeOfARerun(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		fn, _ := inTurn(failJob, workFor(time.Minute))
+		f.startOn(nil, fn)
+		wantIs(t, f.rerun(0, 1), nil)
+		f.until("30s")
+		f.wantRefusal(pawl.ScheduleOptions{}, 0, pawl.TickRunning)
+		want(t, "the time", time.Since(f.epoch), 30*time.Second)
+	})
+}
+
+func TestCommandStartsNoRerunWhileItsOwnTickIsRerun(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		for _, offset := range []string{"0h", "1h"} {
+			f.until(offset)
+			wantIs(t, f.call(pawl.ScheduleOptions{}, 0, failJob), errNoPaper)
+		}
+		f.rerunAll()
+		go f.call(pawl.ScheduleOptions{}, 0, workFor(time.Minute))
+		f.until("1h1s")
+		command := plan.WithCall(t.Context(), plan.Call{Time: time.Now(), AnyRerun: true})
+		wantTickError(t, f.observer.Schedule("job", time.Hour).RunTick(command, f.at(1), 0, nothing), pawl.TickRunning)
+	})
+}

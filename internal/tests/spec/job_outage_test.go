@@ -261,7 +261,9 @@ func TestRunTickWaitsForItsRecordForAMinute(t *testing.T) {
 			s.outage("refusing", 5*time.Second, 10*time.Minute, p)
 			ctx, cancel := context.WithTimeout(s.ctx, limit)
 			defer cancel()
-			wantIs(s, p.locks.Schedule("job", time.Hour).RunTick(ctx, s.epoch, 0, takes(10*time.Second)), pawl.ErrUnknown)
+			err := p.locks.Schedule("job", time.Hour).RunTick(ctx, s.epoch, 0, takes(10*time.Second))
+			wantIs(s, err, pawl.ErrUnknown)
+			want(s, "it claims that the tick is recorded", errors.Is(err, plan.ErrOutcomeNotStored), false)
 			if took := time.Since(s.epoch); took > min(limit, 80*time.Second) {
 				t.Errorf("it took %v", took)
 			}
@@ -478,4 +480,14 @@ func TestLateRecordEndsWhenItIsDenied(t *testing.T) {
 			want(s, "denied requests", denials.Load(), int32(1))
 		})
 	}
+}
+
+func TestNodeRunsItsTickOnABackendThatIsTooSlowForTryLock(t *testing.T) {
+	withSite(t, func(s *site) {
+		p := s.addServer(0)
+		p.setFault("job0", func(ctx context.Context) error { return workFor(3*time.Second)(ctx, nil) })
+		s.run(p, "job", 1, time.Hour, nothing)
+		s.until(5 * time.Minute)
+		s.wantRuns("job", 1, 0, 1)
+	})
 }

@@ -44,7 +44,7 @@ func (f *fleet) missTick1() {
 func TestActionFailsIfItCannotReadARecord(t *testing.T) {
 	withFleet(t, func(t *testing.T, f *fleet) {
 		f.missTick1()
-		operator := f.failingFor("job@", errBroken)
+		operator := f.failingFor("job@2000", errBroken)
 		for _, s := range []pawl.TickSelection{{Tick: f.at(1)}, {All: true}} {
 			_, err := operator.RerunTicks(t.Context(), "job", s)
 			wantIs(t, err, errBroken)
@@ -167,7 +167,7 @@ func TestTickThatOnlySeemsSkippedCanBeDismissed(t *testing.T) {
 		f.until("181m")
 		f.startOn(nil, succeed)
 		for range 2 {
-			want(t, "the result", f.act(f.observer.DismissTicks, pawl.TickSelection{Tick: f.at(1)}), "1#0 skipped dismissed")
+			want(t, "the result", f.act(f.observer.DismissTicks, pawl.TickSelection{Tick: f.at(1), Attempt: new(0)}), "1#0 skipped dismissed")
 		}
 	})
 }
@@ -300,5 +300,43 @@ func TestTickBeforeAJobCanBeRerunAfterAnEarlierReleaseHasRequestedIt(t *testing.
 		wantCalls(t, calls, 1)
 		f.until("15h")
 		wantCalls(t, calls, 1)
+	})
+}
+
+func TestOperatorReadsOnlyTheRequestsThatItNeeds(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		n := f.startOn(nil, failJob)
+		f.until("61m")
+		n.shutDown()
+		operator := f.failingFor("@job-request:job@2000-01-01T00", errBroken)
+		_, err := operator.Job(t.Context(), "job")
+		wantIs(t, err, nil)
+		for range 2 {
+			wantIs(t, operator.RerunJob(t.Context(), "job", f.at(1), 1), nil)
+		}
+	})
+}
+
+func TestRepeatsOfForgottenTicksNeedNoRoom(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		f.startOn(nil, succeed)
+		f.until("29h30m")
+		for hour := range history.MaxExtra {
+			f.repeat(hour)
+		}
+		f.until("31h30m")
+		want(t, "the request", f.repeat(31), "31#1 succeeded requested")
+	})
+}
+
+func TestRerunThatIsOnlyRecordedDelaysNoOtherTick(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		fn, _ := inTurn(failJob, failJob, succeed)
+		f.startOn(nil, fn)
+		f.until("61m")
+		wantIs(t, f.backend.PutResult(t.Context(), "job@rerun-2@2000-01-01T00:00:00Z", []byte(`"2000-01-01T01:00:00Z"`), day), nil)
+		f.rerunAll()
+		f.until("62m")
+		f.wantSuccess(1)
 	})
 }
