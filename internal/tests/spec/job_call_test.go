@@ -276,6 +276,7 @@ func TestUnreportedRunOfTheTickBeforeAJobIsNotCalledSkipped(t *testing.T) {
 		job := f.observer.ScheduleOn("job", dailyAt(3))
 		wantIs(t, byTryAndEnd(job, f.at(3), nothing), nil)
 		wantTickError(t, byRunTick(job, f.at(3), nothing), pawl.TickUnknown)
+		want(t, "the wait for the outcome", time.Since(f.at(12)), 4*time.Second)
 	})
 }
 
@@ -301,5 +302,37 @@ func TestCommandStartsNoRerunWhileItsOwnTickIsRerun(t *testing.T) {
 		f.until("1h1s")
 		command := plan.WithCall(t.Context(), plan.Call{Time: time.Now(), AnyRerun: true})
 		wantTickError(t, f.observer.Schedule("job", time.Hour).RunTick(command, f.at(1), 0, nothing), pawl.TickRunning)
+	})
+}
+
+func TestSecondLineIsReportedDuringARunButNotAfterARerun(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		call := func(command string, fn func(context.Context) error) error {
+			ctx := plan.WithCall(t.Context(), plan.Call{Time: time.Now(), Origin: plan.Origin{Host: "a", Command: command}})
+			return f.observer.Schedule("job", time.Hour).RunTick(ctx, f.epoch, 0, fn)
+		}
+		go call("backup", takes(time.Minute))
+		f.until("1s")
+		wantIs(t, call("report", nothing), plan.ErrOtherCommand)
+
+		f.until("2m")
+		f.repeat(0)
+		wantIs(t, call("backup --by-hand", nothing), nil)
+		want(t, "reported after a rerun", errors.Is(call("backup", nothing), plan.ErrOtherCommand), false)
+	})
+}
+
+func TestSkippedCallSaysWhatItHasWaitedFor(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		f.until("59m")
+		c := f.addIdle()
+		c.Break(errCertain)
+		time.AfterFunc(2*time.Minute, func() { c.Break(nil) })
+		wantText(t, c.locks.Schedule("job", time.Hour).RunTick(t.Context(), f.epoch, day, nothing), "became due while this call waited")
+
+		f.until("119m")
+		_, err := f.observer.Mutex("job").Lock(t.Context())
+		wantIs(t, err, nil)
+		wantText(t, f.call(pawl.ScheduleOptions{}, day, succeed), "until the next tick it was blocked: the job's lock is held by")
 	})
 }

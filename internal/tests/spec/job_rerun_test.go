@@ -551,3 +551,26 @@ func TestRequestThatWasReadDuringATakeoverIsServed(t *testing.T) {
 		f.wantRecent("1#2 succeeded, 1#1 failed, 1#1 interrupted, 0#2 succeeded, 0#1 failed")
 	})
 }
+
+func TestRunReturnsAtOnceWhenItsLastTickHasFailed(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		<-f.startOn(plan.Single(f.at(1)), failJob).done
+		want(t, "the time", time.Since(f.epoch), time.Hour)
+	})
+}
+
+func TestRunReturnsWhenAnotherNodeHasRepeatedItsLastTick(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		n := f.add(pawl.Options{})
+		n.plan = plan.Single(f.epoch)
+		n.run(pawl.ScheduleOptions{Retries: 1, RetryDelay: 10 * time.Minute}, failJob)
+		f.until("1m")
+		wantIs(t, byRunTick(f.observer.ScheduleOn("job", n.plan).With(pawl.ScheduleOptions{Retries: 1}), f.epoch, nothing), nil)
+		f.until("11m")
+		select {
+		case <-n.done:
+		default:
+			t.Error("it still waits for its retry")
+		}
+	})
+}
