@@ -3,14 +3,18 @@ package spec
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/client/jobname"
 	"github.com/pawl-lock/pawl/internal/client/plan"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
+	"github.com/pawl-lock/pawl/memlock"
 )
 
 // call is RunTick for the latest tick, in a new process.
@@ -334,5 +338,217 @@ func TestSkippedCallSaysWhatItHasWaitedFor(t *testing.T) {
 		_, err := f.observer.Mutex("job").Lock(t.Context())
 		wantIs(t, err, nil)
 		wantText(t, f.call(pawl.ScheduleOptions{}, day, succeed), "until the next tick it was blocked: the job's lock is held by")
+	})
+}
+
+// clientWith returns a client whose requests for locks meet fault.
+func (f *fleet) clientWith(fault testkit.Fault) *pawl.Client {
+	p := (&site{backend: f.backend}).addServer(0)
+	p.faulty = testkit.WithFault(p.Driver, fault)
+	f.t.Cleanup(func() { p.locks.Close() })
+	return p.locks
+}
+
+// runWithoutRecord leaves a run of the first tick that only the history shows.
+func (f *fleet) runWithoutRecord(result error) {
+	tick := jobname.OfClaim("job", f.epoch, 0)
+	locks := f.clientWith(func(ctx context.Context, c testkit.Call) error {
+		if c.Method == "Release" && c.Hold.Name == tick {
+			f.backend.Expire(tick)
+		}
+		return c.Send(ctx)
+	})
+	wantIs(f.t, byRunTick(locks.Schedule("job", time.Hour), f.epoch, failWith(result)), pawl.ErrLost)
+	locks.Close()
+	f.backend.Expire(tick)
+}
+
+func TestCallThatRestoresARecordTriesAgainOnlyIfARetryMayBeDue(t *testing.T) {
+	for name, c := range map[string]struct {
+		result error  // of the earlier run
+		record string // what becomes of the restored record
+		claims int32
+		reason string
+	}{
+		"after a success":                       {nil, "kept", 1, pawl.TickSucceeded},
+		"after a failure":                       {errNoPaper, "kept", 2, pawl.TickFailed},
+		"its hold has expired":                  {errNoPaper, "not stored", 1, pawl.TickFailed},
+		"the backend loses it with the history": {errNoPaper, "rolled back", 2, pawl.TickFailed},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withFleet(t, func(t *testing.T, f *fleet) {
+				f.runWithoutRecord(c.result)
+				before, err := f.backend.Result(t.Context(), jobname.History.Of("job"))
+				wantIs(t, err, nil)
+
+				type ofCall struct{} // A late record has a context of its own.
+				var claims atomic.Int32
+				tick := jobname.OfClaim("job", f.epoch, 0)
+				locks := f.clientWith(func(ctx context.Context, call testkit.Call) error {
+					if call.Method == "Try" && call.Request.Name == tick && ctx.Value(ofCall{}) != nil {
+						claims.Add(1)
+					}
+					if call.Method == "Release" && call.Hold.Name == tick && c.record == "not stored" {
+						f.backend.Expire(tick)
+					}
+					if call.Method == "Release" && call.Hold.Name == "job" && c.record == "rolled back" && claims.Load() < 5 {
+						f.deleteRecord(0)
+						latest, _ := f.backend.Result(ctx, before.Name)
+						wantIs(t, f.backend.DeleteResult(ctx, latest), nil)
+						wantIs(t, f.backend.PutResult(ctx, before.Name, before.Value, day), nil)
+					}
+					return call.Send(ctx)
+				})
+				ctx := context.WithValue(t.Context(), ofCall{}, true)
+				wantTickError(t, locks.Schedule("job", time.Hour).RunTick(ctx, f.epoch, 0, nothing), c.reason)
+				want(t, "claims", claims.Load(), c.claims)
+			})
+		})
+	}
+}
+
+func TestCallThatLosesALockBeforeItsRunSaysSo(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		n := f.addIdle()
+		var isLost atomic.Bool
+		n.onHistory(func(ctx context.Context) error {
+			if info, _ := f.observer.Inspect(ctx, "job"); len(info.Holders) > 0 && !isLost.Swap(true) {
+				f.backend.Expire("job")
+				time.Sleep(2 * time.Second) // until a renewal has noticed that
+			}
+			return nil
+		})
+		err := byRunTick(n.locks.With(pawl.Options{TTL: 3 * time.Second}).Schedule("job", time.Hour), f.epoch, nothing)
+		wantIs(t, err, pawl.ErrUnavailable)
+		wantText(t, err, "lost before its run began")
+	})
+}
+
+func TestTickOfAnotherPlanRunsOnlyWhileItIsRequested(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		f.missTick1()
+		wantIs(t, f.rerun(1, 0), nil)
+		earlier, err := f.observer.Mutex("job").Lock(t.Context())
+		wantIs(t, err, nil)
+		time.AfterFunc(10*time.Second, func() {
+			f.act(f.observer.DismissTicks, pawl.TickSelection{Tick: f.at(1)})
+			earlier.Unlock()
+		})
+		job := f.addIdle().locks.ScheduleOn("job", dailyAt(3))
+		wantTickError(t, job.RunTick(t.Context(), f.at(1), time.Minute, nothing), pawl.TickSkipped)
+	})
+}
+
+func TestRerunThatIsWithdrawnDuringItsClaimIsNotCalledBlocked(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		wantIs(t, f.call(pawl.ScheduleOptions{}, 0, failJob), errNoPaper)
+		wantIs(t, f.rerun(0, 1), nil)
+		locks := f.clientWith(func(ctx context.Context, c testkit.Call) error {
+			if c.Method == "Try" && c.Request.Name == jobname.OfClaim("job", f.epoch, 2) {
+				f.act(f.observer.DismissTicks, pawl.TickSelection{Tick: f.epoch})
+			}
+			return c.Send(ctx)
+		})
+		wantTickError(t, byRunTick(locks.Schedule("job", time.Hour), f.epoch, nothing), pawl.TickFailed)
+	})
+}
+
+func TestCancelledCallDoesNotTakeItsCauseForARefusal(t *testing.T) {
+	for _, rerun := range []int{0, 2} {
+		withFleet(t, func(t *testing.T, f *fleet) {
+			wantIs(t, f.call(pawl.ScheduleOptions{}, 0, failJob), errNoPaper)
+			wantIs(t, f.rerun(0, 1), nil)
+			cause := fmt.Errorf("another lock of the program: %w", pawl.ErrHeld)
+			ctx, cancel := context.WithCancelCause(t.Context())
+			defer cancel(nil)
+			locks := f.clientWith(func(ctx context.Context, c testkit.Call) error {
+				if c.Method == "Try" && c.Request.Name == jobname.OfClaim("job", f.epoch, rerun) {
+					cancel(cause)
+					return hangs(ctx)
+				}
+				return c.Send(ctx)
+			})
+			wantIs(t, locks.Schedule("job", time.Hour).RunTick(ctx, f.epoch, 0, nothing), cause)
+		})
+	}
+}
+
+func TestCallThatEndsInAnOutageNamesItOnlyAtADeadline(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		job := f.failingFor("@job-rerun:", errBroken).Schedule("job", time.Hour)
+		wantIs(t, f.call(pawl.ScheduleOptions{}, 0, failJob), errNoPaper)
+		ctx, cancel := context.WithCancel(t.Context())
+		time.AfterFunc(time.Minute, cancel)
+		err := job.RunTick(ctx, f.epoch, time.Hour, nothing)
+		wantIs(t, err, context.Canceled)
+		want(t, "a cancelled call blames the backend", errors.Is(err, pawl.ErrUnavailable), false)
+
+		ctx, cancel = context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		wantIs(t, job.RunTick(ctx, f.epoch, time.Hour, nothing), context.DeadlineExceeded, pawl.ErrUnavailable)
+	})
+}
+
+func TestCallThatTimesOutBehindARunIsNoRefusal(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		f.startOn(nil, workFor(time.Hour))
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		err := f.observer.Schedule("job", time.Hour).RunTick(ctx, f.epoch, time.Hour, nothing)
+		wantIs(t, err, context.DeadlineExceeded)
+		want(t, "it matches ErrHeld", errors.Is(err, pawl.ErrHeld), false)
+	})
+}
+
+func TestCallThatCannotInspectTheHoldersGivesNoReason(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		turn, err := f.observer.Schedule("job", time.Hour).Try(t.Context(), f.epoch)
+		wantIs(t, err, nil)
+		defer turn.End(false)
+		for failure, result := range map[error]error{errBroken: pawl.ErrUnavailable, errors.ErrUnsupported: pawl.ErrHeld} {
+			locks := pawl.New(failingInspect{f.backend.Share(), failure})
+			wantIs(t, byRunTick(locks.Schedule("job", time.Hour), f.epoch, nothing), result)
+			locks.Close()
+		}
+	})
+}
+
+// failingInspect is a backend whose Inspect returns err.
+type failingInspect struct {
+	*memlock.Driver
+	err error
+}
+
+func (d failingInspect) Inspect(context.Context, string) (driver.Record, error) {
+	return driver.Record{}, d.err
+}
+
+func TestCallOnAnotherPlanSurvivesTheWithdrawalOfTheTickBeforeAJob(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		f.until("12h")
+		f.startOn(dailyAt(3), succeed).shutDown()
+		wantIs(t, f.rerun(3, 0), nil)
+		earlier, err := f.observer.Mutex("job").Lock(t.Context())
+		wantIs(t, err, nil)
+		time.AfterFunc(10*time.Second, func() {
+			f.act(f.observer.DismissTicks, pawl.TickSelection{Tick: f.at(3)})
+			earlier.Unlock()
+		})
+		job := f.addIdle().locks.ScheduleOn("job", dailyAt(4))
+		wantIs(t, job.RunTick(t.Context(), f.at(3), time.Minute, nothing), pawl.ErrHeld)
+	})
+}
+
+func TestCallIsBlockedIfTheHolderOfItsTickRunsAnother(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		holder := f.addIdle().locks
+		f.until("1h")
+		go pawl.Once(t.Context(), holder, jobname.OfClaim("job", f.at(1), 0), day, func(ctx context.Context) (int, error) {
+			return 0, hangs(ctx)
+		})
+		f.until("1h1s")
+		go holder.Schedule("job", time.Hour).RunTick(t.Context(), f.epoch, 0, hangs)
+		f.until("1h2s")
+		f.wantRefusal(pawl.ScheduleOptions{}, 0, pawl.TickBlocked)
 	})
 }
