@@ -3,15 +3,19 @@ package spec
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/client/jobname"
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/outcome"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 // These tests are about a backend that grants nothing until a known time, as Redis does after it has lost its data.
@@ -185,4 +189,66 @@ func TestLockWithALaterDeadlineWaitsForAHoldBack(t *testing.T) {
 		_, err := c.Mutex("x").Lock(ctx)
 		wantIs(t, err, nil)
 	})
+}
+
+func TestTickWithALaterDeadlineWaitsForAHoldBack(t *testing.T) {
+	inWorld(t, func(t *world) {
+		c, wire := t.process()
+		holdBack(wire, 20*time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		wantIs(t, c.Schedule("job", time.Hour).RunTick(ctx, time.Now(), 0, nothing), nil)
+	})
+}
+
+func TestOnceWithoutAResultStoreIsRecordedAfterAHoldBack(t *testing.T) {
+	inWorld(t, func(t *world) {
+		other, wire := t.process()
+		c := pawl.New(struct{ driver.Driver }{wire}).With(pawl.Options{Logger: slog.New(slog.DiscardHandler)})
+		defer c.Close()
+		_, err := pawl.Once(t.Context(), c, "x", time.Hour, func(context.Context) (int, error) {
+			t.store.Expire("x")
+			holdBack(wire, 20*time.Second)
+			return 1, nil
+		})
+		wantIs(t, err, pawl.ErrLost)
+		time.Sleep(30 * time.Second)
+
+		got, err := pawl.Once(t.Context(), other, "x", time.Hour, func(context.Context) (int, error) { return 2, nil })
+		wantIs(t, err, nil)
+		wantSafe(t, "the result", got, 1)
+	})
+}
+
+func TestTickThatIsAMutexIsRecordedAfterAHoldBack(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		var refusal atomic.Pointer[error]
+		locks := pawl.New(heldBackMutexes{mutexesOnly{f.backend.Share()}, &refusal}).With(pawl.Options{Logger: slog.New(slog.DiscardHandler)})
+		defer locks.Close()
+		turn, err := locks.Schedule("job", time.Hour).Try(t.Context(), f.epoch)
+		wantIs(t, err, nil)
+
+		f.backend.Expire(jobname.OfClaim("job", f.epoch, 0))
+		refusal.Store(new(outcome.NotApplied(&driverkit.HoldBackError{Until: driver.Now().Add(20 * time.Second), Cause: "restarted"})))
+		wantIs(t, turn.End(true), pawl.ErrLost)
+		f.until("20s")
+		refusal.Store(nil)
+		f.until("30s")
+		wantIs(t, byTry(f.observer.Schedule("job", time.Hour), f.epoch, nothing), pawl.ErrHeld)
+	})
+}
+
+// heldBackMutexes is mutexesOnly, but grants nothing while it has a refusal.
+type heldBackMutexes struct {
+	mutexesOnly
+	refusal *atomic.Pointer[error]
+}
+
+func (d heldBackMutexes) Enter(ctx context.Context, r driver.Request) (driver.Place, error) {
+	return testkit.WithFault(d.mutexesOnly, func(ctx context.Context, c testkit.Call) error {
+		if err := d.refusal.Load(); err != nil && c.Method == "Try" {
+			return *err
+		}
+		return c.Send(ctx)
+	}).Enter(ctx, r)
 }

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/pawl-lock/pawl"
@@ -489,5 +490,81 @@ func TestNodeRunsItsTickOnABackendThatIsTooSlowForTryLock(t *testing.T) {
 		s.run(p, "job", 1, time.Hour, nothing)
 		s.until(5 * time.Minute)
 		s.wantRuns("job", 1, 0, 1)
+	})
+}
+
+func TestOutageDelaysNoOnceThatWasInDoubtLongBefore(t *testing.T) {
+	withSite(t, func(s *site) {
+		holder, waiter := s.addServer(0), s.addServer(0)
+		once := func(locks *pawl.Client, work time.Duration, result error) error {
+			_, err := pawl.Once(s.ctx, locks, "key", day, func(context.Context) (int, error) {
+				time.Sleep(work)
+				return 1, result
+			})
+			return err
+		}
+		s.jobs.Go(func() { once(holder.locks, time.Minute, errNoPaper) })
+		s.outage("refusing", 2*time.Second, 40*time.Second, waiter)
+		s.until(time.Second)
+		wantIs(s, once(waiter.locks.With(pawl.Options{Wait: 35 * time.Second}), 0, nil), pawl.ErrUnavailable)
+
+		s.until(12 * time.Minute)
+		s.outage("refusing", 13*time.Minute, 13*time.Minute+5*time.Second, waiter)
+		s.until(13*time.Minute + time.Second)
+		wantIs(s, waiter.locks.Mutex("another").Do(s.ctx, nothing), nil)
+		start := time.Now()
+		wantIs(s, once(waiter.locks, 0, nil), nil)
+		want(s, "the delay", time.Since(start), time.Duration(0))
+	})
+}
+
+func TestOnceConfirmsItsRecordWithoutWaitingForAnEarlierCleanup(t *testing.T) {
+	inWorld(t, func(t *world) {
+		c, wire := t.process()
+		wire.next("Try", fault{Never: true, Hang: true})
+		wire.all("Leave", fault{Never: true})
+		wire.all("Release", fault{Never: true})
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		_, err := pawl.Once(ctx, c, "x", time.Hour, func(context.Context) (int, error) { return 0, nil })
+		wantIs(t, err, context.DeadlineExceeded)
+		synctest.Wait()
+
+		_, err = pawl.Once(t.Context(), c, "x", time.Hour, func(context.Context) (int, error) {
+			wire.next("Release", fault{Lost: true}, fault{})
+			return 1, nil
+		})
+		wantIs(t, err, nil)
+		wire.heal()
+	})
+}
+
+func TestTicksThatAreHandedOverTogetherWaitForTheirSlots(t *testing.T) {
+	withSite(t, func(s *site) {
+		const jobs = 100
+		var turns []*pawl.Turn
+		for i := range jobs {
+			turn, err := s.operator.Schedule(fmt.Sprint("job", i), time.Hour).Try(s.ctx, s.epoch)
+			wantIs(s, err, nil)
+			turns = append(turns, turn)
+		}
+		p := s.addServer(0)
+		s.run(p, "job", jobs, time.Hour, nothing)
+		s.until(time.Second)
+
+		var reads atomic.Int32
+		p.setFault("@job-pause:", func(ctx context.Context) error {
+			reads.Add(1)
+			return takes(400 * time.Millisecond)(ctx)
+		})
+		for _, turn := range turns {
+			wantIs(s, turn.End(false), nil)
+		}
+		synctest.Wait()
+		if n := reads.Load(); n == 0 || n > jobs/2 {
+			t.Errorf("%d jobs read their pause at once", n)
+		}
+		s.until(time.Minute)
+		s.wantRuns("job", jobs, 0, 1)
 	})
 }
