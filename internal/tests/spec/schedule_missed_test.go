@@ -16,6 +16,8 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/client/jobname"
+	"github.com/pawl-lock/pawl/internal/client/plan"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/memlock"
 )
@@ -512,4 +514,161 @@ func TestTickThatIsAMutexStoresNoResult(t *testing.T) {
 	bubble(t, func(t *testing.T, backend *memlock.Driver, _ *pawl.Client) {
 		deploy(t, func() driver.Driver { return strictMutexes{mutexesOnly{backend.Share()}, t} }, dailyAt(3), 4*time.Hour)
 	})
+}
+
+// putRecord stores the record of a run of the tick at hour, whose plan has its next tick at the hour next.
+func (f *fleet) putRecord(hour, next int) {
+	f.t.Helper()
+	value := []byte(`"` + plan.Format(f.at(next)) + `"`)
+	wantIs(f.t, f.backend.PutResult(f.t.Context(), jobname.OfClaim("job", f.at(hour), 0), value, 30*day), nil)
+}
+
+// runUntil runs job until a time after the epoch, and returns the hours of the ticks that it has run.
+func (f *fleet) runUntil(job *pawl.Schedule, offset time.Duration) (hours string, err error) {
+	ctx, cancel := context.WithDeadline(f.t.Context(), f.epoch.Add(offset))
+	defer cancel()
+	var ticks []float64
+	err = job.Run(ctx, func(ctx context.Context) error {
+		ticks = append(ticks, pawl.Tick(ctx).Sub(f.epoch).Hours())
+		return nil
+	})
+	return fmt.Sprint(ticks), err
+}
+
+func TestNewHistoryListsNoMissedTicksBeforeATickThatAnotherNodeHasRun(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		f.until("76h")
+		f.putRecord(3, 27)
+		f.putRecord(75, 99)
+		f.startOn(dailyAt(3), succeed)
+		f.until("100h")
+		f.wantOutstanding("")
+	})
+}
+
+func TestSlowSearchForARecordIsNotCutShortWithoutSkipMissed(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		f.until("26h59m50s")
+		f.putRecord(3-10*24, 3-9*24)
+		p := (&site{backend: f.backend}).addServer(0)
+		defer p.locks.Close()
+		p.setFault("job@1999", takes(400*time.Millisecond)) // 19 requests
+		hours, _ := f.runUntil(p.locks.ScheduleOn("job", dailyAt(3)), 28*time.Hour)
+		want(t, "the ticks", hours, "[3 27]")
+	})
+}
+
+// Within its jitter a tick is not missed.
+func TestSkipMissedRepeatsAFailedSearchForARecord(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		f.until("27h1m")
+		f.putRecord(3, 27)
+		p := (&site{backend: f.backend}).addServer(0)
+		defer p.locks.Close()
+		p.setFault(jobname.OfClaim("job", f.at(3), 0), failWith(errBroken))
+		time.AfterFunc(10*time.Second, func() { p.setFault("", nil) })
+		job := p.locks.ScheduleOn("job", dailyAt(3)).With(pawl.ScheduleOptions{SkipMissed: true, Jitter: 2 * time.Minute})
+		hours, _ := f.runUntil(job, 28*time.Hour)
+		want(t, "the ticks", hours, "[27]")
+	})
+}
+
+// dailyBetween returns the ticks of dailyAt(3) from the hour first to the hour last.
+func (f *fleet) dailyBetween(first, last int) pawl.Plan {
+	return planFunc(func(t time.Time) time.Time {
+		switch {
+		case t.Before(f.at(first)):
+			return f.at(first)
+		case t.Before(f.at(last)):
+			return dailyAt(3).Next(t)
+		}
+		return time.Time{}
+	})
+}
+
+func TestSkipMissedSearchesForARecordBeforeTheLastTickOfAPlan(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		f.until("27h1m")
+		f.putRecord(3, 27)
+		p := (&site{backend: f.backend}).addServer(0)
+		defer p.locks.Close()
+		p.setFault(jobname.OfClaim("job", f.at(3), 0), takes(time.Millisecond))
+		job := p.locks.ScheduleOn("job", f.dailyBetween(3, 27)).With(pawl.ScheduleOptions{SkipMissed: true, Jitter: 2 * time.Minute})
+		hours, err := f.runUntil(job, 28*time.Hour)
+		wantIs(t, err, nil)
+		want(t, "the ticks", hours, "[27]")
+	})
+}
+
+func TestSearchForARecordEndsAtTheFirstTickOfAPlan(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		f.until("4h")
+		if reads := f.startOn(f.dailyBetween(3, 27), succeed).reads.Load(); reads > 20 {
+			t.Errorf("the start has taken %d reads", reads)
+		}
+	})
+}
+
+// deniedTicks is onceOnly, and denies each request for a tick.
+type deniedTicks struct{ onceOnly }
+
+func (d deniedTicks) Enter(ctx context.Context, r driver.Request) (driver.Place, error) {
+	if jobname.Parse(r.Name).Kind == jobname.Claim {
+		return nil, pawl.ErrDenied
+	}
+	return d.onceOnly.Enter(ctx, r)
+}
+
+func TestDeniedSearchWithoutResultsEndsRunAtItsStart(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		f.until("4h")
+		locks := pawl.New(deniedTicks{onceOnly{f.backend.Share()}})
+		defer locks.Close()
+		_, err := f.runUntil(locks.ScheduleOn("job", dailyAt(3)), 5*time.Hour)
+		wantIs(t, err, pawl.ErrDenied)
+	})
+}
+
+// Another node may have run the tick, and failed to report that.
+func TestNodeStoresNoSkipWhileItCannotReadTheRecord(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		f.startOn(nil, succeed).shutDown()
+		f.until("61m")
+		f.putRecord(1, 2)
+		job := f.failingFor(jobname.OfClaim("job", f.at(1), 0), errBroken).Schedule("job", time.Hour)
+		f.runUntil(job.With(pawl.ScheduleOptions{SkipMissed: true}), 63*time.Minute)
+		f.wantRecent("0#1 succeeded")
+	})
+}
+
+func TestSearchForARecordNeedsNoInspect(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		f.until("52h")
+		f.putRecord(3, 27)
+		locks := pawl.New(failingInspect{f.backend.Share(), errors.ErrUnsupported})
+		defer locks.Close()
+		hours, _ := f.runUntil(locks.ScheduleOn("job", dailyAt(3)), 53*time.Hour)
+		want(t, "the ticks", hours, "[51]")
+	})
+}
+
+func TestUnknownZoneOfAJobEndsRunAtItsStart(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		localMidnight := planFunc(func(t time.Time) time.Time {
+			return time.Date(t.Year(), t.Month(), t.Day()+1, 0, 0, 0, 0, t.Location())
+		})
+		wantIs(t, f.backend.PutResult(t.Context(), jobname.Zone.Of("job"), []byte("no zone"), day), nil)
+		_, err := f.runUntil(f.observer.ScheduleOn("job", localMidnight), time.Nanosecond)
+		wantIs(t, err, pawl.ErrInvalid, plan.ErrOtherZone)
+	})
+}
+
+func TestPlanThatHasNotBegunOrHasEndedGetsNoWarning(t *testing.T) {
+	for _, start := range []time.Duration{0, 30 * time.Hour} {
+		withFleet(t, func(t *testing.T, f *fleet) {
+			time.Sleep(start)
+			locks := f.observer.With(pawl.Options{Logger: loggerOf(func(record string) { t.Errorf("it has logged %s", record) })})
+			f.runUntil(locks.ScheduleOn("job", f.dailyBetween(3, 27)), start+time.Minute)
+		})
+	}
 }
