@@ -2,10 +2,12 @@ package spec
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -299,4 +301,121 @@ func TestEveryCallerLearnsThatTheNodesWereNotNotified(t *testing.T) {
 			s.jobs.Wait()
 		})
 	}
+}
+
+func TestNodeRepeatsAFailedReadOfALaterRequest(t *testing.T) {
+	withSite(t, func(s *site) {
+		p := s.addServer(0)
+		s.run(p, "job", 1, day, failWith(errNoPaper))
+		s.until(time.Second)
+		s.wantRerunWithin("job0", time.Minute)
+
+		var hasFailed atomic.Bool
+		p.setFault("@job-rerun:", func(context.Context) error {
+			if hasFailed.Swap(true) {
+				return nil
+			}
+			return errBroken
+		})
+		wantIs(s, s.operator.RerunJob(s.ctx, "job0", s.epoch, 2), nil)
+		s.until(90 * time.Second)
+		want(s, "runs", len(s.starts("job0", 0)), 3)
+	})
+}
+
+// failLongAgo leaves a job without nodes, whose first ticks have failed and are old by the hour 50.
+func (f *fleet) failLongAgo(ticks int) {
+	job := f.observer.Schedule("job", time.Hour)
+	for hour := range 50 {
+		time.Sleep(time.Until(f.at(hour)))
+		var result error
+		if hour < ticks {
+			result = errNoPaper
+		}
+		wantIs(f.t, byRunTick(job, f.at(hour), failWith(result)), result)
+	}
+	f.until("50h")
+}
+
+func TestRerunsOfOldTicksFollowEachOtherAtOnce(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		f.failLongAgo(2)
+		fn, calls := counted(succeed)
+		f.startOn(nil, fn)
+		f.until("50h1m")
+		f.rerunAll()
+		f.until("50h1m15s")
+		wantCalls(t, calls, 3)
+	})
+}
+
+// Nodes are not notified of a dismissal.
+func TestNodeStopsPollingForTheDismissedTakeoverOfAnOldTick(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		f.failLongAgo(1)
+		wantIs(t, f.rerun(0, 1), nil)
+		n := f.addIdle()
+		byRunTick(n.locks.Schedule("job", time.Hour), f.epoch, func(ctx context.Context) error { return n.die(ctx) })
+		f.until("50h10m")
+		wantIs(t, f.call(pawl.ScheduleOptions{}, 0, succeed), nil)
+		f.pause()
+		node := f.startOn(nil, succeed)
+		f.until("50h11m5s")
+		f.act(f.observer.DismissTicks, pawl.TickSelection{Tick: f.epoch})
+		f.until("50h12m")
+		before := node.reads.Load()
+		f.until("50h14m")
+		want(t, "further reads", node.reads.Load()-before, int64(0))
+	})
+}
+
+func TestNodeThatIsNotNotifiedFindsARequestForAnOldTickAfterATick(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		f.failLongAgo(1)
+		time.AfterFunc(59*time.Minute, func() { wantIs(t, f.rerun(0, 1), nil) })
+		job := f.failingFor("@job-changes", pawl.ErrDenied).Schedule("job", time.Hour)
+		hours, _ := f.runUntil(job, 51*time.Hour+time.Second)
+		want(t, "the ticks", hours, "[50 51 0]")
+	})
+}
+
+func TestClientStopsPollingABackendWithoutResults(t *testing.T) {
+	withSite(t, func(s *site) {
+		p := s.addServer(0)
+		var polls atomic.Int32
+		p.setFault("@job-changes", func(context.Context) error {
+			polls.Add(1)
+			return errors.ErrUnsupported
+		})
+		s.run(p, "job", 1, day, nothing)
+		s.until(time.Hour)
+		want(s, "polls", polls.Load(), int32(1))
+	})
+}
+
+func TestDeniedNodeKeepsPollingForItselfWhileTheChangesFail(t *testing.T) {
+	withSite(t, func(s *site) {
+		p := s.addServer(0)
+		p.setFault("@job-changes", failWith(pawl.ErrDenied))
+		s.run(p, "job", 1, day, s.failingUntil(time.Second))
+		s.until(15 * time.Second)
+		p.setFault("@job-changes", failWith(errBroken))
+		s.until(2 * time.Minute)
+		s.wantRerunWithin("job0", 21*time.Second)
+	})
+}
+
+func TestFailingPollsAreLogged(t *testing.T) {
+	withSite(t, func(s *site) {
+		p := s.addServer(0)
+		var records atomic.Int32
+		p.locks = p.locks.With(pawl.Options{Logger: loggerOf(func(string) { records.Add(1) })})
+		s.run(p, "job", 1, day, failWith(errNoPaper))
+		s.until(time.Second)
+		before := records.Load()
+		p.setFault("@job-rerun:", failWith(errBroken))
+		wantIs(s, s.operator.RerunJob(s.ctx, "job0", s.epoch, 1), nil)
+		s.until(4 * time.Minute)
+		want(s, "logged", records.Load() > before, true)
+	})
 }
