@@ -57,7 +57,9 @@ func (r *repository) command(name string, args ...string) *exec.Cmd {
 	c := exec.Command(name, args...)
 	c.Dir = r.dir
 	c.Env = append(os.Environ(), "GIT_AUTHOR_NAME=a", "GIT_AUTHOR_EMAIL=a@example.com", "GIT_COMMITTER_NAME=a",
-		"GIT_COMMITTER_EMAIL=a@example.com")
+		"GIT_COMMITTER_EMAIL=a@example.com",
+		// Otherwise a commit can start a repack in the background, which writes files while the directory is removed.
+		"GIT_CONFIG_COUNT=1", "GIT_CONFIG_KEY_0=maintenance.auto", "GIT_CONFIG_VALUE_0=false")
 	return c
 }
 
