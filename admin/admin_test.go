@@ -49,7 +49,10 @@ func inShop(t *testing.T, f func(*shop)) {
 	})
 }
 
+// request first lets the page finish what it reads in this instant. Otherwise chance would decide whether the response
+// has all, some or none of that.
 func (s *shop) request(method, target string, change func(*http.Request)) *httptest.ResponseRecorder {
+	synctest.Wait()
 	r := httptest.NewRequest(method, target, nil)
 	r.Host = "localhost:7295"
 	if change != nil {
