@@ -15,7 +15,7 @@ import (
 // been applied, and otherwise ErrUnavailable. In all calls it names the cause of a timeout: a full pool, or the failure
 // of an earlier request.
 
-// operation is one exported call that acquires nothing, such as Inspect.
+// operation is one exported call that is not a single acquisition, such as Inspect or Schedule.Try.
 type operation struct {
 	core     *core
 	ctx      context.Context

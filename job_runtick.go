@@ -56,6 +56,7 @@ func (s *Schedule) RunTick(ctx context.Context, tick time.Time, wait time.Durati
 	if process.SawOutage {
 		s.client.doubtfulRuns.onFailure("")
 	}
+	o := s.client.begin(ctx, "schedule", s.name)
 	defer s.slot.Release()
 	if err := s.acquireForCall(ctx); err != nil {
 		return err
@@ -77,7 +78,7 @@ func (s *Schedule) RunTick(ctx context.Context, tick time.Time, wait time.Durati
 			return fmt.Errorf("%w: %w", err, plan.ErrOtherCommand)
 		}
 		if err != nil {
-			return err
+			return o.blameDeadline(err)
 		}
 
 		run, end := turn.execute(ctx, call.recorder, fn)

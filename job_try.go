@@ -35,6 +35,7 @@ func (s *Schedule) Try(ctx context.Context, tick time.Time) (*Turn, error) {
 	s = s.forCall(history.ByTry, s.plan, time.Local)
 	s.rules.Attempts = math.MaxInt
 	s.rules.Retries = 0
+	o := s.client.begin(ctx, "schedule", s.name)
 	defer s.slot.Release()
 	if err := s.acquireForCall(ctx); err != nil {
 		return nil, err
@@ -46,7 +47,7 @@ func (s *Schedule) Try(ctx context.Context, tick time.Time) (*Turn, error) {
 	if errors.Is(err, driver.ErrDone) {
 		return nil, &tickDoneError{name: s.name, tick: tick}
 	}
-	return turn, err
+	return turn, o.blameDeadline(err)
 }
 
 // tickDoneError is the error of Try for a tick that was started or skipped. It wraps ErrHeld without the text of that

@@ -490,6 +490,29 @@ func TestAllSaysWhatEndedTheWait(t *testing.T) {
 	})
 }
 
+// The first grant takes nearly all the time, and a hook the rest.
+func TestAllIsUnavailableIfItsDeadlinePassesBetweenTwoLocks(t *testing.T) {
+	for _, acquire := range []func(*pawl.Multi, context.Context) (pawl.Leases, error){(*pawl.Multi).Lock, (*pawl.Multi).TryLock} {
+		inWorld(t, func(t *world) {
+			c, wire := t.process(pawl.Options{OnEvent: func(e pawl.Event) {
+				if e.Op == pawl.Acquired {
+					time.Sleep(2 * time.Millisecond)
+				}
+			}})
+			wire.next("Try", fault{After: 999 * time.Millisecond})
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			both := pawl.All(c.Mutex("a"), c.Mutex("b"))
+			_, err := acquire(both, ctx)
+			wantIs(t, err, pawl.ErrUnavailable, errDeadline)
+
+			_, err = acquire(both, ctx)
+			wantIs(t, err, errDeadline)
+			want(t, "a call after its deadline blames the backend", errors.Is(err, pawl.ErrUnavailable), false)
+		})
+	}
+}
+
 // All stops waiting for its second lock, and its deadline passes while it releases the first.
 func TestAllIsUnavailableIfItsDeadlinePassesDuringARelease(t *testing.T) {
 	inWorld(t, func(t *world) {

@@ -489,6 +489,49 @@ func TestCallThatEndsInAnOutageNamesItOnlyAtADeadline(t *testing.T) {
 	})
 }
 
+// The backend takes a second to record the job's zone. So the context ends while no acquisition is under way.
+func TestCallThatEndsBetweenTwoRequestsNamesTheBackendOnlyAtADeadline(t *testing.T) {
+	midnight := planFunc(func(t time.Time) time.Time {
+		return time.Date(t.Year(), t.Month(), t.Day()+1, 0, 0, 0, 0, t.Location())
+	})
+	for _, c := range []struct {
+		name              string
+		timeout, cancelAt time.Duration
+		cause             error
+		unavailable       bool
+	}{
+		{"deadline", time.Second / 2, time.Minute, context.DeadlineExceeded, true},
+		{"deadline before the call", 0, time.Minute, context.DeadlineExceeded, false},
+		{"cancellation", time.Minute, time.Second / 2, context.Canceled, false},
+	} {
+		for _, method := range []string{"Try", "RunTick"} {
+			withSite(t, func(s *site) {
+				p := s.addServer(0)
+				var requests atomic.Int64
+				p.setFault("@zone", func(context.Context) error {
+					if requests.Add(1) == 2 { // the release that stores the zone
+						time.Sleep(time.Second)
+					}
+					return nil
+				})
+				ctx, cancel := context.WithTimeout(s.ctx, c.timeout)
+				defer cancel()
+				defer time.AfterFunc(c.cancelAt, cancel).Stop()
+
+				job, tick := p.locks.ScheduleOn("job", midnight), midnight(s.epoch)
+				var err error
+				if method == "Try" {
+					_, err = job.Try(ctx, tick)
+				} else {
+					err = job.RunTick(ctx, tick, 0, nothing)
+				}
+				wantIs(s, err, c.cause)
+				want(s, method+", "+c.name+": it blames the backend", errors.Is(err, pawl.ErrUnavailable), c.unavailable)
+			})
+		}
+	}
+}
+
 func TestCallThatTimesOutBehindARunIsNoRefusal(t *testing.T) {
 	withFleet(t, func(t *testing.T, f *fleet) {
 		f.startOn(nil, workFor(time.Hour))
@@ -497,6 +540,7 @@ func TestCallThatTimesOutBehindARunIsNoRefusal(t *testing.T) {
 		err := f.observer.Schedule("job", time.Hour).RunTick(ctx, f.epoch, time.Hour, nothing)
 		wantIs(t, err, context.DeadlineExceeded)
 		want(t, "it matches ErrHeld", errors.Is(err, pawl.ErrHeld), false)
+		want(t, "it blames the backend", errors.Is(err, pawl.ErrUnavailable), false)
 	})
 }
 

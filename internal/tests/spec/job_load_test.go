@@ -228,6 +228,7 @@ func TestCallsKeepTheirTimeLimitInAnOutage(t *testing.T) {
 					defer cancel()
 					_, err := p.locks.Schedule(fmt.Sprint("job", i), time.Hour).Try(ctx, s.epoch)
 					wantIs(s, err, pawl.ErrUnavailable)
+					want(s, "mentions of the outage", strings.Count(fmt.Sprint(err), pawl.ErrUnavailable.Error()), 1)
 				})
 			}
 			calls.Wait()
