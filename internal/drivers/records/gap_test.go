@@ -152,6 +152,33 @@ func TestBusyRecordLeavesTimeForADistantHolder(t *testing.T) {
 	}
 }
 
+// The other writers stop late in a renewal's request, when its backoff has grown to more than the time that is left.
+func TestRenewalDoesNotSleepThroughALateGap(t *testing.T) {
+	const timeout, busyFor = 25 * rushRoundTrip, 17 * rushRoundTrip
+	for range 50 { // The backoff has jitter.
+		synctest.Test(t, func(t *testing.T) {
+			s := steady(newMemory(), rushRoundTrip, rushRoundTrip)
+			var gapBegins time.Time
+			respond := s.intercept
+			s.intercept = func(ctx context.Context, verb string, send func() error) error {
+				if verb == "put" && time.Now().Before(gapBegins) {
+					send = func() error { return records.ErrConflict }
+				}
+				return respond(ctx, verb, send)
+			}
+			d := newDriver(t, s)
+			holds := acquirePermit(t, d, "distant")
+
+			gapBegins = time.Now().Add(busyFor)
+			ctx, cancel := context.WithTimeout(t.Context(), timeout)
+			defer cancel()
+			if err := d.Renew(ctx, holds)[0]; err != nil {
+				t.Error(err)
+			}
+		})
+	}
+}
+
 func TestDeadHolderCostsOthersLittleTime(t *testing.T) {
 	cases := map[string]struct{ interval, longest, total time.Duration }{
 		"a busy record":  {100 * time.Millisecond, 500 * time.Millisecond, 2 * time.Second},

@@ -196,6 +196,11 @@ func (x *execution) backOff(ctx context.Context, c *change) error {
 	}
 	x.conflicts++
 	pause := x.limitBackoff(c, task.Jitter(backoff))
+	// The holder counts from the start of its last renewal, so its lease may end long before the record says. A renewal
+	// that slept for the rest of its time could miss the last gap.
+	if deadline, ok := ctx.Deadline(); ok && x.req.renews != nil {
+		pause = min(pause, time.Until(deadline)/3)
+	}
 	// A timeout during the next round would be taken for a backend that does not respond.
 	if x.req.acquires && x.conflicts > 1 && !hasTime(ctx, pause+2*round) {
 		return x.giveWay(c, errContended)
