@@ -4,7 +4,7 @@ go 1.27.0
 
 require (
 	github.com/go-zookeeper/zk v1.0.4
-	github.com/pawl-lock/pawl v0.0.0-20270109095858-79ab5c3df95f
+	github.com/pawl-lock/pawl v0.0.0-20270109174900-2b73412b61cf
 )
 
 require golang.org/x/text v0.45.0 // indirect

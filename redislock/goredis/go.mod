@@ -3,8 +3,8 @@ module github.com/pawl-lock/pawl/redislock/goredis
 go 1.27.0
 
 require (
-	github.com/pawl-lock/pawl v0.0.0-20270109095858-79ab5c3df95f
-	github.com/pawl-lock/pawl/redislock v0.0.0-20270109095858-79ab5c3df95f
+	github.com/pawl-lock/pawl v0.0.0-20270109174900-2b73412b61cf
+	github.com/pawl-lock/pawl/redislock v0.0.0-20270109174900-2b73412b61cf
 	github.com/redis/go-redis/v9 v9.24.1
 	github.com/redis/rueidis v1.0.80
 )
