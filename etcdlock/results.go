@@ -16,8 +16,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/callctx"
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
-	"github.com/pawl-lock/pawl/internal/drivers/progress"
 )
 
 var _ driver.ResultStore = (*Driver)(nil)
@@ -99,7 +99,7 @@ func (d *Driver) readKeys(ctx context.Context, from, end string) ([]*mvccpb.KeyV
 	if err != nil {
 		return nil, err
 	}
-	progress.Report(ctx)
+	callctx.ReportProgress(ctx)
 	return resp.Responses[0].GetResponseRange().GetKvs(), nil
 }
 

@@ -10,8 +10,8 @@ import (
 	"syscall"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/callctx"
 	"github.com/pawl-lock/pawl/internal/drivers/migration"
-	"github.com/pawl-lock/pawl/internal/drivers/progress"
 	"github.com/pawl-lock/pawl/internal/drivers/state"
 )
 
@@ -66,7 +66,7 @@ func (d *Driver) Import(ctx context.Context, db migration.Database, report func(
 		if err != nil {
 			return err
 		}
-		progress.Report(ctx)
+		callctx.ReportProgress(ctx)
 
 		for _, item := range items {
 			report(item)

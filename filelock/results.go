@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/callctx"
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
-	"github.com/pawl-lock/pawl/internal/drivers/progress"
 	"github.com/pawl-lock/pawl/internal/drivers/state"
 )
 
@@ -64,7 +64,7 @@ func (d *Driver) ListResults(ctx context.Context, prefix string) iter.Seq2[drive
 
 			r, err := d.readResult(ctx, f.Name(), "", prefix)
 			if err == nil || errors.Is(err, driver.ErrNotHeld) {
-				progress.Report(ctx)
+				callctx.ReportProgress(ctx)
 			}
 			switch {
 			case errors.Is(err, driver.ErrNotHeld):

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/drivers/progress"
+	"github.com/pawl-lock/pawl/internal/callctx"
 	"github.com/pawl-lock/pawl/internal/drivers/records"
 	"github.com/pawl-lock/pawl/internal/task"
 )
@@ -114,7 +114,7 @@ func (s store) List(ctx context.Context, _ string) iter.Seq2[records.Entry, erro
 				yield(records.Entry{}, err)
 				return
 			}
-			progress.Report(ctx)
+			callctx.ReportProgress(ctx)
 
 			for _, l := range page.Items {
 				if !yield(records.Entry{Key: l.Metadata.Name, Object: l.asRecord(now)}, nil) {

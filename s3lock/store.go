@@ -18,8 +18,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/callctx"
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
-	"github.com/pawl-lock/pawl/internal/drivers/progress"
 	"github.com/pawl-lock/pawl/internal/drivers/records"
 )
 
@@ -158,7 +158,7 @@ func (s *store) ListAfter(ctx context.Context, keyPrefix, after string) iter.Seq
 				yield(records.Entry{}, err)
 				return
 			}
-			progress.Report(ctx)
+			callctx.ReportProgress(ctx)
 
 			for _, o := range page.Contents {
 				key, isRecord := strings.CutSuffix(strings.TrimPrefix(aws.ToString(o.Key), s.dir), suffix)

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/pawl-lock/pawl/internal/drivers/forwrite"
+	"github.com/pawl-lock/pawl/internal/callctx"
 	"github.com/pawl-lock/pawl/sqllock/internal/fault"
 	"github.com/pawl-lock/pawl/sqllock/internal/roletest"
 )
@@ -32,7 +32,7 @@ func TestPostgresStandbyAnswersNoReadOnceThePrimaryIsPreferred(t *testing.T) {
 		check(err)
 	}
 
-	d.leaveStandbyIfRequested(forwrite.Context(ctx))
+	d.leaveStandbyIfRequested(callctx.ForWrite(ctx))
 	for i, c := range conns {
 		_, err := c.read(ctx, "load", [][]byte{keyOf("name")})
 		c.close()

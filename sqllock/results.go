@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/callctx"
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
-	"github.com/pawl-lock/pawl/internal/drivers/progress"
 )
 
 // This file implements driver.ResultStore: it reads, lists, deletes and stores the results of a Once.
@@ -52,7 +52,7 @@ func (d *Driver) ListResults(ctx context.Context, prefix string) iter.Seq2[drive
 				yield(driver.Result{}, err)
 				return
 			}
-			progress.Report(ctx)
+			callctx.ReportProgress(ctx)
 
 			for _, r := range page.order {
 				if !strings.HasPrefix(r.Name, prefix) {

@@ -11,8 +11,8 @@ import (
 
 	"github.com/go-zookeeper/zk"
 
+	"github.com/pawl-lock/pawl/internal/callctx"
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
-	"github.com/pawl-lock/pawl/internal/drivers/scratch"
 	"github.com/pawl-lock/pawl/internal/drivers/storeurl"
 	"github.com/pawl-lock/pawl/zklock/internal/session"
 )
@@ -69,7 +69,7 @@ func Open(ctx context.Context, rawURL string, opts *Options) (*Driver, error) {
 		return fail(err)
 	}
 
-	if shared := scratch.From(ctx); shared != nil {
+	if shared := callctx.ScratchRootOf(ctx); shared != nil {
 		if err := d.useScratchRoot(ctx, shared); err != nil {
 			d.Close()
 			return fail(err)

@@ -8,7 +8,7 @@ import (
 
 	"github.com/go-zookeeper/zk"
 
-	"github.com/pawl-lock/pawl/internal/drivers/scratch"
+	"github.com/pawl-lock/pawl/internal/callctx"
 	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/zklock/internal/session"
 )
@@ -23,7 +23,7 @@ const (
 )
 
 // useScratchRoot moves the locks of a driver that is being opened to the temporary root.
-func (d *Driver) useScratchRoot(ctx context.Context, shared *scratch.Root) error {
+func (d *Driver) useScratchRoot(ctx context.Context, shared *callctx.ScratchRoot) error {
 	if shared.Path == "" {
 		root, err := d.createScratchRoot(ctx)
 		if err != nil && !errors.Is(err, zk.ErrNoAuth) { // The first acquisition reports a missing privilege.

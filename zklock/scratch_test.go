@@ -9,7 +9,7 @@ import (
 	"github.com/go-zookeeper/zk"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/drivers/scratch"
+	"github.com/pawl-lock/pawl/internal/callctx"
 	"github.com/pawl-lock/pawl/zklock"
 )
 
@@ -29,7 +29,7 @@ func TestScratchRootDoesNotShutTheApplicationOut(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			conn, base := connect(t, server.Addr, time.Minute), "/"+fresh()
 			makePersistent(t, conn, base)
-			root, ctx := base+below, scratch.With(t.Context())
+			root, ctx := base+below, callctx.WithScratchRoot(t.Context())
 			first := openAsOperator(ctx, t, root)
 			h, _ := acquire(t, first, request(driver.Once, "exercise", time.Minute))
 			if err := first.Release(ctx, h, driver.End{Keep: time.Hour}); err != nil {
@@ -65,7 +65,7 @@ func TestScratchRootNeedsThePrivilegeOfAnApplication(t *testing.T) {
 	if _, err := conn.Create(root, nil, 0, zk.WorldACL(zk.PermRead)); err != nil {
 		t.Fatal(err)
 	}
-	d := openAsOperator(scratch.With(t.Context()), t, root)
+	d := openAsOperator(callctx.WithScratchRoot(t.Context()), t, root)
 	_, err := try(t, d, request(driver.Exclusive, "a", time.Minute))
 	wantIs(t, "in a read-only root", err, driver.ErrDenied)
 

@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/drivers/progress"
+	"github.com/pawl-lock/pawl/internal/callctx"
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
@@ -177,7 +177,7 @@ func wantProgress(t *testing.T, b backend, mostUnreported int64) {
 	var mu sync.Mutex
 	var unreported int64
 	reported := b.total().requests
-	ctx := progress.Observe(t.Context(), func() {
+	ctx := callctx.ObserveProgress(t.Context(), func() {
 		mu.Lock()
 		defer mu.Unlock()
 		now := b.total().requests
@@ -187,7 +187,7 @@ func wantProgress(t *testing.T, b backend, mostUnreported int64) {
 	for _, err := range d.ListResults(ctx, "") {
 		check(t, err)
 	}
-	progress.Report(ctx)
+	callctx.ReportProgress(ctx)
 	if unreported > mostUnreported {
 		t.Errorf("a listing sent %d requests without reporting progress, want at most %d", unreported, mostUnreported)
 	}

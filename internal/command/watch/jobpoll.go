@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/internal/callctx"
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
-	"github.com/pawl-lock/pawl/internal/drivers/progress"
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
@@ -21,7 +21,7 @@ const absentJobInterval = 5 * time.Second
 
 // listJobs reads all histories. A job is judged when it is read, and one that cannot be read keeps its last state.
 func (s *Backend) listJobs(ctx context.Context) (n int, err error) {
-	ctx, stop := progress.WithTimeout(ctx, maxListInterval)
+	ctx, stop := callctx.WithProgressTimeout(ctx, maxListInterval)
 	defer stop()
 	began := time.Now()
 	found := map[string]bool{}

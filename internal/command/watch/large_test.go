@@ -9,7 +9,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/drivers/progress"
+	"github.com/pawl-lock/pawl/internal/callctx"
 	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/memlock"
 )
@@ -27,7 +27,7 @@ func afterOtherKeys[T any](ctx context.Context, perPage time.Duration, rest iter
 				yield(*new(T), ctx.Err())
 				return
 			}
-			progress.Report(ctx)
+			callctx.ReportProgress(ctx)
 		}
 		rest(yield)
 	}

@@ -10,9 +10,8 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl"
-	"github.com/pawl-lock/pawl/internal/client/holdsonly"
+	"github.com/pawl-lock/pawl/internal/callctx"
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
-	"github.com/pawl-lock/pawl/internal/drivers/progress"
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
@@ -193,7 +192,7 @@ func (s *Backend) ReadLock(ctx context.Context, name string) error {
 	defer stop()
 	began := time.Now()
 	var holdBack *driverkit.HoldBackError
-	info, err := s.Client.Inspect(driverkit.WatchHoldBack(holdsonly.Context(ctx), &holdBack), name)
+	info, err := s.Client.Inspect(driverkit.WatchHoldBack(callctx.HoldsOnly(ctx), &holdBack), name)
 	if err != nil {
 		return err
 	}
@@ -206,7 +205,7 @@ func (s *Backend) ReadLock(ctx context.Context, name string) error {
 
 // list reads all names.
 func (s *Backend) list(ctx context.Context) (n int, err error) {
-	ctx, stop := progress.WithTimeout(ctx, maxListInterval)
+	ctx, stop := callctx.WithProgressTimeout(ctx, maxListInterval)
 	defer stop()
 	began := time.Now()
 	found := map[string]bool{}

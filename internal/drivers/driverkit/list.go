@@ -9,7 +9,7 @@ import (
 	"slices"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/drivers/progress"
+	"github.com/pawl-lock/pawl/internal/callctx"
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
@@ -64,7 +64,7 @@ func list[T any](ctx context.Context, names func() ([]string, error), read func(
 			yield(none, err)
 			return
 		}
-		progress.Report(ctx)
+		callctx.ReportProgress(ctx)
 
 		var unread error
 		for some := range slices.Chunk(all, 64) {
@@ -72,7 +72,7 @@ func list[T any](ctx context.Context, names func() ([]string, error), read func(
 			task.Each(some, len(some), func(i int, name string) {
 				entries[i] = read(name)
 				if IsAboutOneEntry(entries[i].err) {
-					progress.Report(ctx)
+					callctx.ReportProgress(ctx)
 				}
 			})
 			backendWorks := slices.ContainsFunc(entries, func(e entry[T]) bool { return IsAboutOneEntry(e.err) })

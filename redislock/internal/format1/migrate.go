@@ -12,8 +12,8 @@ import (
 	"sync/atomic"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/callctx"
 	"github.com/pawl-lock/pawl/internal/drivers/migration"
-	"github.com/pawl-lock/pawl/internal/drivers/progress"
 	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/redislock/internal/server"
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
@@ -117,7 +117,7 @@ func (m *migrator) each(ctx context.Context, keys []string, migrate func(key str
 			failed.CompareAndSwap(nil, new(fmt.Errorf("key %q: %w", key, err)))
 			return
 		}
-		progress.Report(ctx)
+		callctx.ReportProgress(ctx)
 	})
 	return *cmp.Or(failed.Load(), new(error))
 }

@@ -12,8 +12,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pawl-lock/pawl/internal/callctx"
 	"github.com/pawl-lock/pawl/internal/drivers/migration"
-	"github.com/pawl-lock/pawl/internal/drivers/progress"
 	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/redislock/internal/server"
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
@@ -171,7 +171,7 @@ func each[X any](ctx context.Context, xs []X, f func(X) error) error {
 		if err := f(x); err != nil {
 			fail(err)
 		}
-		progress.Report(ctx)
+		callctx.ReportProgress(ctx)
 	})
 	return context.Cause(failed)
 }

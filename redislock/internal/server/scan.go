@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/callctx"
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
-	"github.com/pawl-lock/pawl/internal/drivers/progress"
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
 
@@ -60,7 +60,7 @@ func (do node) scan(ctx context.Context, args []string, f func(keys []string) er
 		if err != nil {
 			return err
 		}
-		progress.Report(ctx)
+		callctx.ReportProgress(ctx)
 
 		var keys []string
 		for key := range r.At(1).All {
@@ -159,7 +159,7 @@ func (s *Server) Select(ctx context.Context, keys []string, command string, matc
 	}
 
 	if results[0].Err == nil {
-		progress.Report(ctx)
+		callctx.ReportProgress(ctx)
 	}
 
 	var selected []string

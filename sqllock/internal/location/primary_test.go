@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/pawl-lock/pawl/internal/drivers/forwrite"
+	"github.com/pawl-lock/pawl/internal/callctx"
 )
 
 func TestPrimaryIsPreferredAndAStandbyIsStillTaken(t *testing.T) {
@@ -103,7 +103,7 @@ func TestContextForAWritePrefersThePrimaryAmongSeveralHosts(t *testing.T) {
 		if p.Follow(t.Context()) {
 			t.Errorf("%s: a context without the mark has changed the preference", location)
 		}
-		if changed := p.Follow(forwrite.Context(t.Context())); changed != want {
+		if changed := p.Follow(callctx.ForWrite(t.Context())); changed != want {
 			t.Errorf("%s: the preference has changed: %v", location, changed)
 		}
 	}

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/drivers/forwrite"
+	"github.com/pawl-lock/pawl/internal/callctx"
 	"github.com/pawl-lock/pawl/internal/tests/pgpair"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
@@ -102,7 +102,7 @@ func (c *cluster) keepsItsHold(t *testing.T, hosts string, refuse func()) {
 		must(t, d.Renew(t.Context(), []driver.Hold{held})[0])
 	}
 
-	_, err := d.(driver.Inspector).Inspect(forwrite.Context(t.Context()), held.Name) // as an action on a job does
+	_, err := d.(driver.Inspector).Inspect(callctx.ForWrite(t.Context()), held.Name) // as an action on a job does
 	must(t, err)
 	must(t, d.Release(t.Context(), held, driver.End{}))
 }

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"time"
 
+	"github.com/pawl-lock/pawl/internal/callctx"
 	"github.com/pawl-lock/pawl/internal/drivers/migration"
-	"github.com/pawl-lock/pawl/internal/drivers/progress"
 )
 
 // Migrate copies the data of stored format 1 on the Redis at raw, on each member of a quorum, or in its default
@@ -34,7 +34,7 @@ func Migrate(ctx context.Context, raw, prefix string, timeout time.Duration, dry
 		}
 		defer d.Close()
 
-		ctx, stop := progress.WithTimeout(ctx, timeout)
+		ctx, stop := callctx.WithProgressTimeout(ctx, timeout)
 		defer stop()
 		return d.(interface {
 			Migrate(context.Context, bool, func(migration.Item)) error

@@ -16,7 +16,7 @@ import (
 
 	"github.com/redis/rueidis"
 
-	"github.com/pawl-lock/pawl/internal/drivers/forwrite"
+	"github.com/pawl-lock/pawl/internal/callctx"
 	"github.com/pawl-lock/pawl/sqllock"
 )
 
@@ -362,7 +362,7 @@ func openPostgresCounter(ctx context.Context, raw string) (counter, error) {
 	db.SetMaxOpenConns(1)
 	const statements = "SELECT coalesce(sum(calls), 0)::bigint FROM pg_stat_statements"
 	var n int64
-	if err := db.QueryRowContext(forwrite.Context(ctx), statements).Scan(&n); err != nil {
+	if err := db.QueryRowContext(callctx.ForWrite(ctx), statements).Scan(&n); err != nil {
 		db.Close()
 		if ctx.Err() != nil {
 			return nil, err

@@ -14,8 +14,8 @@ import (
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/backend"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/callctx"
 	"github.com/pawl-lock/pawl/internal/drivers/checkup"
-	"github.com/pawl-lock/pawl/internal/drivers/forwrite"
 )
 
 func newDoctor(g *globals) *cobra.Command {
@@ -135,7 +135,7 @@ func (g *globals) examine(ctx context.Context, t target, ttl time.Duration) ([]d
 	} else {
 		check(func(ctx context.Context) { l = append(l, backend.ExamineLayout(ctx, e.url, ttl)...) })
 	}
-	ctx = forwrite.Context(ctx) // The remaining checks are about the primary too.
+	ctx = callctx.ForWrite(ctx) // The remaining checks are about the primary too.
 	scan(func(ctx context.Context) { g.examineMigration(ctx, &l, t) })
 	if inspector != nil && !backend.Unused(probeErr) { // Examine reports missing tables
 		check(func(ctx context.Context) { examineLatency(ctx, &l, inspector, ttl) })

@@ -14,10 +14,9 @@ import (
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/backend"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/callctx"
 	"github.com/pawl-lock/pawl/internal/command/exercise"
 	"github.com/pawl-lock/pawl/internal/drivers/checkup"
-	"github.com/pawl-lock/pawl/internal/drivers/forwrite"
-	"github.com/pawl-lock/pawl/internal/drivers/scratch"
 	"github.com/pawl-lock/pawl/internal/drivers/storeurl"
 	"github.com/pawl-lock/pawl/memlock"
 )
@@ -59,7 +58,7 @@ func (g *globals) tryLocks(ctx context.Context, e examined, out *doctorOutput) {
 	host, _ := os.Hostname() // It is only shown.
 	o := exercise.Options{Who: driver.Holder{Label: "pawl doctor", Host: host, PID: os.Getpid()}, Timeout: g.timeout,
 		Skew: skewOf(e.url), Started: g.showStage, Cleaning: func() { g.log.note("releasing the exercise's locks") }}
-	ctx = forwrite.Context(scratch.With(ctx))
+	ctx = callctx.ForWrite(callctx.WithScratchRoot(ctx))
 	for i := range o.Drivers {
 		d, err := g.openClient(ctx, e, o.Drivers[0])
 		if err != nil {

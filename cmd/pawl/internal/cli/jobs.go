@@ -16,8 +16,8 @@ import (
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/kubeconfig"
+	"github.com/pawl-lock/pawl/internal/callctx"
 	"github.com/pawl-lock/pawl/internal/command/watch"
-	"github.com/pawl-lock/pawl/internal/drivers/forwrite"
 )
 
 func newJobs(g *globals) *cobra.Command {
@@ -57,7 +57,7 @@ exits with 2 if a job has refused a tick that needs its rerun.`,
 			defer locks.Close()
 			ctx := c.Context()
 			if actions.hasAction() {
-				ctx = forwrite.Context(ctx)
+				ctx = callctx.ForWrite(ctx)
 			}
 			jobs, unread := g.readJobs(ctx, locks, r, prefix)
 			if unread != nil && len(jobs) == 0 {

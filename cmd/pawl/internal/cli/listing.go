@@ -11,14 +11,14 @@ import (
 	"golang.org/x/term"
 
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
-	"github.com/pawl-lock/pawl/internal/drivers/progress"
+	"github.com/pawl-lock/pawl/internal/callctx"
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // listing returns the context for one listing, which ends when the backend has not responded for --store-timeout. A
 // terminal shows the progress until stop is called, so call that before printing. It may be called again.
 func (g *globals) listing(ctx context.Context) (_ context.Context, stop func()) {
-	ctx, cancel := progress.WithTimeout(ctx, g.timeout)
+	ctx, cancel := callctx.WithProgressTimeout(ctx, g.timeout)
 	ctx, hide := g.showProgress(ctx)
 	return ctx, func() {
 		hide()
@@ -31,7 +31,7 @@ func (g *globals) listing(ctx context.Context) (_ context.Context, stop func()) 
 func (g *globals) showProgress(ctx context.Context) (_ context.Context, hide func()) {
 	var responses atomic.Int64
 	began := time.Now()
-	return progress.Observe(ctx, func() { responses.Add(1) }), g.showStatus(func() string {
+	return callctx.ObserveProgress(ctx, func() { responses.Add(1) }), g.showStatus(func() string {
 		text := "scanning the backend for " + console.Short(time.Since(began).Round(time.Second))
 		if n := responses.Load(); n > 0 {
 			text += fmt.Sprintf(" (responses: %d)", n)

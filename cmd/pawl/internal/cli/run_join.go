@@ -14,8 +14,7 @@ import (
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/run/process"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/run/reentry"
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/client/holdsonly"
-	"github.com/pawl-lock/pawl/internal/drivers/forwrite"
+	"github.com/pawl-lock/pawl/internal/callctx"
 )
 
 // held is a lock that a command runs under: a lease, or the joined lock of an outer pawl run.
@@ -136,7 +135,7 @@ func (inv *invocation) backendHas(ctx context.Context, hold string) (bool, error
 	defer closeSoon(c)
 	ctx, stop := context.WithTimeout(ctx, inv.g.timeout)
 	defer stop()
-	info, err := c.Inspect(holdsonly.Context(forwrite.Context(ctx)), inv.name)
+	info, err := c.Inspect(callctx.HoldsOnly(callctx.ForWrite(ctx)), inv.name)
 	if err != nil && !backend.Unused(err) {
 		return false, inv.target.failure(err)
 	}

@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/internal/callctx"
 	"github.com/pawl-lock/pawl/internal/command/watch"
-	"github.com/pawl-lock/pawl/internal/drivers/forwrite"
 )
 
 func newUnlock(g *globals) *cobra.Command {
@@ -56,7 +56,7 @@ Exit code 0: released; 1: the lock has no holder or another one, or you said no.
 			defer closeSoon(locks)
 			ctx, stop := context.WithTimeout(c.Context(), g.timeout)
 			defer stop()
-			i, err := locks.Inspect(forwrite.Context(ctx), name)
+			i, err := locks.Inspect(callctx.ForWrite(ctx), name)
 			if err != nil {
 				return r.target.failure(err)
 			}

@@ -15,7 +15,7 @@ import (
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/fence"
-	"github.com/pawl-lock/pawl/internal/drivers/forwrite"
+	"github.com/pawl-lock/pawl/internal/callctx"
 	"github.com/pawl-lock/pawl/sqllock"
 )
 
@@ -95,7 +95,7 @@ func (r *run) openServer(ctx context.Context, stderr io.Writer) (cleanup func(),
 	}
 	within, stop := context.WithTimeout(ctx, r.Timeout)
 	defer stop()
-	if err := db.create(forwrite.Context(within)); err != nil {
+	if err := db.create(callctx.ForWrite(within)); err != nil {
 		cleanup()
 		return nil, err
 	}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/loadworker"
-	"github.com/pawl-lock/pawl/internal/drivers/forwrite"
+	"github.com/pawl-lock/pawl/internal/callctx"
 )
 
 // config is what the parent tells a server. It is sent over a pipe, since the backend's URL may carry a password.
@@ -32,7 +32,7 @@ func serve(in io.Reader, out io.Writer) error {
 	if err := conn.Receive(&cfg); err != nil {
 		return errors.Join(errors.New("a server of the shop is started by its parent"), err)
 	}
-	ctx, stop := context.WithCancel(forwrite.Context(context.Background()))
+	ctx, stop := context.WithCancel(callctx.ForWrite(context.Background()))
 	defer stop()
 	shop, sell, closeShop, err := openShop(ctx, cfg)
 	if err != nil {

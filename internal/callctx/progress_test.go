@@ -1,4 +1,4 @@
-package progress_test
+package callctx_test
 
 import (
 	"context"
@@ -6,20 +6,20 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/pawl-lock/pawl/internal/drivers/progress"
+	"github.com/pawl-lock/pawl/internal/callctx"
 )
 
 func TestTimeoutCountsFromTheLatestReport(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		reports := 0
-		ctx, stop := progress.WithTimeout(progress.Observe(t.Context(), func() { reports++ }), time.Second)
+		ctx, stop := callctx.WithProgressTimeout(callctx.ObserveProgress(t.Context(), func() { reports++ }), time.Second)
 		defer stop()
 		request, cancel := context.WithTimeout(ctx, time.Hour)
 		defer cancel()
 
 		for range 100 {
 			time.Sleep(999 * time.Millisecond)
-			progress.Report(request)
+			callctx.ReportProgress(request)
 		}
 		if ctx.Err() != nil || reports != 100 {
 			t.Fatalf("the error is %v after %d reports", ctx.Err(), reports)
@@ -40,7 +40,7 @@ func TestTimeoutCountsFromTheLatestReport(t *testing.T) {
 
 func TestCancellationIsNoTimeout(t *testing.T) {
 	parent, cancel := context.WithCancel(t.Context())
-	ctx, stop := progress.WithTimeout(parent, time.Hour)
+	ctx, stop := callctx.WithProgressTimeout(parent, time.Hour)
 	defer stop()
 	cancel()
 	<-ctx.Done()
