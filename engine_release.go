@@ -257,7 +257,7 @@ var errReleaseUnconfirmed = errors.New("the hold is gone, but the response to it
 func (c *core) release(ctx context.Context, h *hold) error {
 	inDoubt := false // an earlier request may have been applied
 	var failure error
-	for retries := 0; ; retries++ {
+	for range task.Attempts(ctx, retry.MinBackoff, retry.MaxBackoff) {
 		err := h.sendRelease(ctx)
 		// A retry finds no hold if an earlier request has removed it. That is no loss, unless the backend says so.
 		perhapsReleased := inDoubt && errors.Is(err, ErrNotHeld) && !errors.Is(err, driver.ErrRevoked)
@@ -274,13 +274,13 @@ func (c *core) release(ctx context.Context, h *hold) error {
 		}
 
 		failure = lockerr.WithReason(err, failure)
-		backoff := task.Jitter(task.Backoff(retry.MinBackoff, retry.MaxBackoff, retries))
-		if errors.Is(err, ErrClosed) || !task.Sleep(ctx, backoff) {
-			c.releaseInBackground(h)
-			return &UnknownError{Op: "unlock", Name: h.Name, FreeBy: h.freeBy(h.TTL), Err: failure}
+		if errors.Is(err, ErrClosed) {
+			break
 		}
 		inDoubt = inDoubt || !errors.Is(err, driver.ErrNotDone)
 	}
+	c.releaseInBackground(h)
+	return &UnknownError{Op: "unlock", Name: h.Name, FreeBy: h.freeBy(h.TTL), Err: failure}
 }
 
 // releaseInBackground passes an unconfirmed release to the cleanup queue.

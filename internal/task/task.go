@@ -3,6 +3,7 @@ package task
 
 import (
 	"context"
+	"iter"
 	"math/rand/v2"
 	"sync"
 	"time"
@@ -28,6 +29,18 @@ func Backoff(first, limit time.Duration, retries int) time.Duration {
 		return limit
 	}
 	return first << retries
+}
+
+// Attempts yields 0 at once, and then 1, 2 and so on, each after a [Backoff] with [Jitter]. It ends only if ctx has ended
+// by the end of a backoff, so there is always a first attempt.
+func Attempts(ctx context.Context, first, limit time.Duration) iter.Seq[int] {
+	return func(yield func(int) bool) {
+		for retries := 0; yield(retries); retries++ {
+			if !Sleep(ctx, Jitter(Backoff(first, limit, retries))) {
+				return
+			}
+		}
+	}
 }
 
 // Wake sends on a channel with a buffer of one, unless that is full. It does not block.

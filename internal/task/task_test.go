@@ -1,6 +1,7 @@
 package task
 
 import (
+	"context"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -33,4 +34,31 @@ func TestBackoffDoublesUpToItsLimit(t *testing.T) {
 	if got := Backoff(20, 5, 0); got != 5 {
 		t.Errorf("with a limit below the first delay: %d", got)
 	}
+}
+
+func TestAttemptsBackOffUntilTheContextEnds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		begin, previous, count := time.Now(), time.Now(), 0
+		for n := range Attempts(ctx, time.Second, 4*time.Second) {
+			want := []time.Duration{0, time.Second, 2 * time.Second, 4 * time.Second}[min(n, 3)]
+			if got := time.Since(previous); n != count || got < want/2 || got > want*3/2 {
+				t.Fatalf("attempt %d has the number %d and came after %v, want about %v", count, n, got, want)
+			}
+			previous = time.Now()
+			count++
+		}
+		if took := time.Since(begin); took != time.Hour {
+			t.Errorf("the attempts ended after %v", took)
+		}
+
+		count = 0
+		for range Attempts(ctx, time.Second, time.Second) {
+			count++
+		}
+		if count != 1 {
+			t.Errorf("%d attempts with a context that has ended, want 1", count)
+		}
+	})
 }

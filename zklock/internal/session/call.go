@@ -66,15 +66,12 @@ func call[T any](ctx context.Context, request func() (T, error)) (T, error) {
 }
 
 // callIdempotent is call for a request that changes nothing. It retries after a lost connection until ctx ends.
-func callIdempotent[T any](ctx context.Context, request func() (T, error)) (T, error) {
-	for retries := 0; ; retries++ {
-		v, err := call(ctx, request)
+func callIdempotent[T any](ctx context.Context, request func() (T, error)) (v T, err error) {
+	for range task.Attempts(ctx, 10*time.Millisecond, 500*time.Millisecond) {
+		v, err = call(ctx, request)
 		if !ResponseLost(err) && !driverkit.IsAny(err, zk.ErrNoServer, zk.ErrSessionMoved) {
 			return v, err
 		}
-		backoff := task.Backoff(10*time.Millisecond, 500*time.Millisecond, retries)
-		if !task.Sleep(ctx, task.Jitter(backoff)) {
-			return v, fmt.Errorf("%w: %w", context.Cause(ctx), err)
-		}
 	}
+	return v, fmt.Errorf("%w: %w", context.Cause(ctx), err)
 }
