@@ -2,8 +2,8 @@
 // thousands of ticks or reruns are due together.
 //
 // A job needs a [Slot] of its client's [Pool] for each step: a poll, the admission of a tick, or the start or the end of a
-// run. It has none while it sleeps, waits for a lock or runs its function. The timeouts of a step begin when it has its
-// slot.
+// run. [Slot.Do] runs a step, and [Slot.Yield] releases the slot while the job sleeps, waits for a lock or runs its
+// function. The timeouts of a step begin when it has its slot.
 //
 // The pool has minSize slots, and grows for as long as that does not slow the responses. With 20 connections and a round
 // trip of 100 ms, it settles near 50 slots, where a request takes 300 ms. A client that pipelines reaches maxSize.
@@ -82,21 +82,58 @@ type Slot struct {
 	// Guarded by pool.mu.
 	held     int // 0 or 1, unless two goroutines have waited for it together
 	timedOut bool
+	waited   bool
 }
 
 // NewSlot returns a slot that is not held, for a job with the given time between its ticks.
 func (p *Pool) NewSlot(period time.Duration) *Slot { return &Slot{pool: p, period: max(period, 0)} }
 
-// Acquire blocks until s is held or ctx ends, and reports whether it has had to wait.
-func (s *Slot) Acquire(ctx context.Context, step Step) (waited bool) {
+// Do runs one step: it waits for s, calls f, and releases s. It returns the error of f. If ctx ends during the wait, it
+// calls f without the slot, since f may have locks to release. f must not call Do.
+func (s *Slot) Do(ctx context.Context, step Step, f func() error) error {
+	s.acquire(ctx, step)
+	defer s.release()
+	return f()
+}
+
+// Yield releases s during wait, for a step that holds it. If wait returns false, the step is about to end, and does so
+// without the slot. Otherwise Yield waits for s as Do does, also if wait panics. It returns the result of wait.
+func (s *Slot) Yield(ctx context.Context, step Step, wait func() (resume bool)) (resume bool) {
+	s.release()
+	resume = true
+	defer func() {
+		if resume {
+			s.acquire(ctx, step)
+		}
+	}()
+	return wait()
+}
+
+// Forfeit releases s for the rest of its step, one of whose requests has had no response for the given time. Any
+// goroutine may call it.
+func (s *Slot) Forfeit(silence time.Duration) {
+	s.Observe(silence, true)
+	s.release()
+}
+
+// Waited reports whether s was not free the last time that Do or Yield needed it.
+func (s *Slot) Waited() bool {
+	s.pool.mu.Lock()
+	defer s.pool.mu.Unlock()
+	return s.waited
+}
+
+// acquire blocks until s is held or ctx ends.
+func (s *Slot) acquire(ctx context.Context, step Step) {
 	p, index := s.pool, int(step)*queuesPerStep+bits.Len64(uint64(s.period))
 	p.mu.Lock()
 	if s.held == 0 && p.mayGrant(index) {
 		p.grant(s)
 	}
-	if s.held > 0 {
+	s.waited = s.held == 0
+	if !s.waited {
 		p.mu.Unlock()
-		return false
+		return
 	}
 	w := &waiter{s, make(chan struct{})}
 	element := p.queue(index).PushBack(w)
@@ -109,11 +146,10 @@ func (s *Slot) Acquire(ctx context.Context, step Step) (waited bool) {
 		defer p.mu.Unlock()
 		p.dequeue(index, element)
 	}
-	return true
 }
 
-// Release ends a step. It does nothing unless s is held.
-func (s *Slot) Release() {
+// release does nothing unless s is held.
+func (s *Slot) release() {
 	p := s.pool
 	p.mu.Lock()
 	held, timedOut := s.held, s.timedOut
@@ -134,8 +170,8 @@ func (s *Slot) Each(ctx context.Context, n int, f func(int)) {
 		calls.Go(func() {
 			if s != nil {
 				own := s.pool.NewSlot(s.period)
-				own.Acquire(ctx, Finish)
-				defer own.Release()
+				own.acquire(ctx, Finish)
+				defer own.release()
 			}
 			f(i)
 		})
@@ -144,8 +180,8 @@ func (s *Slot) Each(ctx context.Context, n int, f func(int)) {
 		f(0)
 	}
 	if n > 1 && s != nil { // The others may need this slot.
-		s.Release()
-		defer s.Acquire(ctx, Finish)
+		s.release()
+		defer s.acquire(ctx, Finish)
 	}
 	calls.Wait()
 }

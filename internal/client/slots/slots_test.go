@@ -14,7 +14,8 @@ func fill(t *testing.T) (*Pool, []*Slot) {
 	held := make([]*Slot, minSize)
 	for i := range held {
 		held[i] = p.NewSlot(time.Hour)
-		if held[i].Acquire(t.Context(), Tick) {
+		held[i].acquire(t.Context(), Tick)
+		if held[i].Waited() {
 			t.Fatal("a free slot has had to wait")
 		}
 	}
@@ -24,7 +25,7 @@ func fill(t *testing.T) (*Pool, []*Slot) {
 // enqueue adds n waiters that keep their slots.
 func enqueue(t *testing.T, p *Pool, step Step, n int) {
 	for range n {
-		go p.NewSlot(time.Hour).Acquire(t.Context(), step)
+		go p.NewSlot(time.Hour).acquire(t.Context(), step)
 	}
 	synctest.Wait()
 }
@@ -53,14 +54,14 @@ func TestQueuesTakeTurns(t *testing.T) {
 		} {
 			go func() {
 				s := p.NewSlot(w.period)
-				s.Acquire(t.Context(), w.step)
+				s.acquire(t.Context(), w.step)
 				served <- w.name
-				s.Release()
+				s.release()
 			}()
 			synctest.Wait()
 		}
 
-		held[0].Release()
+		held[0].release()
 		var order []string
 		for range 7 {
 			order = append(order, <-served)
@@ -87,14 +88,14 @@ func TestSizeFollowsTheResponses(t *testing.T) {
 		wantUsed(t, p, "after fast responses", minSize+10)
 		observe(3, 500*time.Millisecond)
 		for _, s := range held[1:6] {
-			s.Release()
+			s.release()
 		}
 		wantUsed(t, p, "after slow responses", minSize+7)
 		observe(2000, 100*time.Millisecond)
 		wantUsed(t, p, "after many fast responses", maxSize)
 
 		held[0].Observe(time.Millisecond, true)
-		held[0].Release()
+		held[0].release()
 		wantUsed(t, p, "after a failure", maxSize-1)
 	})
 }
@@ -118,14 +119,14 @@ func TestUnusedPoolReturnsToItsLeastSize(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, held := fill(t)
 		last := p.NewSlot(time.Hour)
-		go last.Acquire(t.Context(), Tick)
+		go last.acquire(t.Context(), Tick)
 		synctest.Wait()
 		for range 4 {
 			held[0].Observe(time.Millisecond, false)
 		}
 		wantUsed(t, p, "in the first burst", minSize+1)
 		for _, s := range append(held, last) {
-			s.Release()
+			s.release()
 		}
 		enqueue(t, p, Tick, 50)
 		wantUsed(t, p, "in the next burst", minSize)
@@ -139,7 +140,7 @@ func TestSlotStaysInUseAfterATimeout(t *testing.T) {
 		held[1].Observe(2*time.Second, false)
 		held[2].Observe(2*time.Second, true)
 		for _, s := range held[:3] {
-			s.Release()
+			s.release()
 		}
 		wantUsed(t, p, "at once", minSize-2)
 		time.Sleep(2 * backoff)
@@ -170,10 +171,10 @@ func TestCancelledWaiterGetsNoSlot(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		s := p.NewSlot(time.Hour)
-		s.Acquire(ctx, Tick)
-		s.Release()
-		held[0].Release()
-		held[0].Release()
+		s.acquire(ctx, Tick)
+		s.release()
+		held[0].release()
+		held[0].release()
 		wantUsed(t, p, "after one release", minSize-1)
 	})
 }
@@ -194,8 +195,8 @@ func TestStepThatHasItsSlotGetsNoOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := new(Pool)
 		s := p.NewSlot(time.Hour)
-		s.Acquire(t.Context(), Tick)
-		s.Acquire(t.Context(), Finish)
+		s.acquire(t.Context(), Tick)
+		s.acquire(t.Context(), Finish)
 		wantUsed(t, p, "after the second call", 1)
 	})
 }
@@ -205,7 +206,7 @@ func TestResponseAfterATimeoutDoesNotShortenTheBackoff(t *testing.T) {
 		p, held := fill(t)
 		held[0].Observe(Timeout, true)
 		held[0].Observe(time.Millisecond, false)
-		held[0].Release()
+		held[0].release()
 		wantUsed(t, p, "after the step", minSize)
 		time.Sleep(2 * backoff)
 		wantUsed(t, p, "after the backoff", minSize-1)

@@ -24,20 +24,19 @@ const zoneRemedy = "name the zone in the plan of every node, as in CRON_TZ=Europ
 
 // checkZone returns ErrInvalid if the plan depends on the node's time zone, and the zone that is recorded in the
 // backend gives other ticks. The node's zone is that of tick.
-func (s *Schedule) checkZone(ctx context.Context, tick time.Time) error {
-	if !plan.Has(s.plan, tick) || !plan.FollowsZone(s.plan, tick.Add(-1)) {
+func (c *call) checkZone(ctx context.Context, tick time.Time) error {
+	if !plan.Has(c.plan, tick) || !plan.FollowsZone(c.plan, tick.Add(-1)) {
 		return nil
 	}
 
-	next := s.plan.Next(notBefore(tick).In(tick.Location()))
-	keep := history.OverdueRetention(time.Now(), next, s.opts.Jitter).Truncate(time.Second)
+	next := c.plan.Next(notBefore(tick).In(tick.Location()))
+	keep := history.OverdueRetention(time.Now(), next, c.rules.Jitter).Truncate(time.Second)
 
-	t := s.once(jobname.Zone.Of(s.name))
-	l, err := t.Try(ctx)
-	if recorded, ok := errors.AsType[*driver.DoneError](err); ok {
-		err := s.compareZone(tick, recorded.Value)
-		if err == nil && recorded.Remaining < keep-zoneRenewalInterval {
-			s.renewZone(ctx, recorded.Value, keep)
+	l, err := c.client.Locks.Obtain(ctx, c.once(jobname.Zone.Of(c.name)), ModeTry)
+	if record, ok := errors.AsType[*driver.DoneError](err); ok {
+		err := c.compareZone(tick, record.Value)
+		if err == nil && record.Remaining < keep-zoneRenewalInterval {
+			c.renewZone(ctx, record.Value, keep)
 		}
 		return err
 	}
@@ -45,8 +44,8 @@ func (s *Schedule) checkZone(ctx context.Context, tick time.Time) error {
 	case err == nil:
 		l.Abort(&Record{Keep: keep, Value: plan.EncodeZone(tick.Location())})
 	case errors.Is(err, errors.ErrUnsupported):
-		s.client.WarnOnce(jobname.Zone.Of(s.name), "pawl: the plan of a scheduled job uses each node's time zone, and this backend cannot check "+
-			"that they agree: "+zoneRemedy, "lock", s.name)
+		c.client.warnOnce(jobname.Zone.Of(c.name), "pawl: the plan of a scheduled job uses each node's time zone, and this backend cannot check "+
+			"that they agree: "+zoneRemedy, "lock", c.name)
 	case !errors.Is(err, driver.ErrHeld): // held: another node is recording its zone, and the next tick checks that
 		return err
 	}
@@ -54,24 +53,24 @@ func (s *Schedule) checkZone(ctx context.Context, tick time.Time) error {
 }
 
 // compareZone returns ErrInvalid unless tick is also due in the zone of record.
-func (s *Schedule) compareZone(tick time.Time, record []byte) error {
+func (c *call) compareZone(tick time.Time, record []byte) error {
 	zone, name, ok := plan.DecodeZone(record)
-	if ok && plan.SameIn(s.plan, tick.Add(-1), plan.ZoneOf(tick.Location()), zone) {
+	if ok && plan.SameIn(c.plan, tick.Add(-1), plan.ZoneOf(tick.Location()), zone) {
 		return nil
 	}
 	return lockerr.Invalid("schedule %q: %w: this node is in %s, and the job in %s. Correct this node's zone, or %s. "+
 		"If the job's zone is wrong, 'pawl job --delete' resets it, but also deletes the job's history and any pause",
-		s.name, plan.ErrOtherZone, plan.ZoneName(tick.Location()), lockerr.Printable(history.Truncate(name, history.MaxWho)),
+		c.name, plan.ErrOtherZone, plan.ZoneName(tick.Location()), lockerr.Printable(history.Truncate(name, history.MaxWho)),
 		zoneRemedy)
 }
 
 // renewZone stores the record again. A failure does no harm: the record has days left, and the next tick tries again.
-func (s *Schedule) renewZone(ctx context.Context, record []byte, keep time.Duration) {
-	results, ok := s.client.Driver.(driver.ResultStore)
+func (c *call) renewZone(ctx context.Context, record []byte, keep time.Duration) {
+	results, ok := c.client.Driver.(driver.ResultStore)
 	if !ok {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, historyTimeout)
 	defer cancel()
-	results.PutResult(lockerr.WithoutCause(ctx), jobname.Zone.Of(s.name), record, keep)
+	results.PutResult(lockerr.WithoutCause(ctx), jobname.Zone.Of(c.name), record, keep)
 }

@@ -1,0 +1,83 @@
+package pawl
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/pawl-lock/pawl/internal/client/retry"
+	"github.com/pawl-lock/pawl/internal/scheduler"
+	"github.com/pawl-lock/pawl/internal/scheduler/due"
+	"github.com/pawl-lock/pawl/internal/scheduler/history"
+)
+
+// This file has the options of a job, with their checks and defaults. An option reaches the scheduler's decisions as a
+// field of due.Rules.
+
+// ScheduleOptions change how ticks are treated. The zero value is the default.
+type ScheduleOptions struct {
+	// Jitter makes each node wait for a random part of this duration after a tick, and the job is overdue that much
+	// later. RunTick does not wait, so set it there to the random delay of the other scheduler. Default: none.
+	Jitter time.Duration
+	// SkipMissed skips a tick if no node is running from its time to the end of its Jitter, or if an earlier run is
+	// under way. Default: the latest such tick is run late.
+	SkipMissed bool
+	// Attempts is how often a tick is started if its nodes die or lose the lock during the run. After that it counts as
+	// failed. A run that an orderly shutdown interrupts uses no attempt. Default: 2.
+	Attempts int
+	// Grace is how long the context of a running job outlives that of Run. The job's lock is renewed meanwhile. Its
+	// loss, or the end of a lease that the context of Run carries, still cancels the job at once. Default: none.
+	Grace time.Duration
+	// Retries is how often a tick is run again after the function has returned an error. A takeover counts as one. There
+	// is no retry after a panic or Options.MaxHold, during a pause, or once the next tick is due. Try ignores it, and a
+	// backend without a history returns errors.ErrUnsupported. Default: none.
+	Retries int
+	// RetryDelay is the time between a failure and the first retry. It doubles with each attempt, until it reaches an
+	// hour. Default: 10 s in Run, and none in RunTick.
+	RetryDelay time.Duration
+}
+
+const (
+	defaultAttempts   = 2
+	defaultRetryDelay = 10 * time.Second
+)
+
+// check returns what is wrong with o, or nil.
+func (o ScheduleOptions) check() error {
+	switch {
+	case o.Jitter < 0:
+		return fmt.Errorf("the jitter is negative: %v", o.Jitter)
+	case o.Attempts < 0:
+		return fmt.Errorf("%d attempts: at least 1, or 0 for the default", o.Attempts)
+	case o.Grace < 0:
+		return fmt.Errorf("the grace period is negative: %v", o.Grace)
+	case o.Retries < 0:
+		return fmt.Errorf("the number of retries is negative: %d", o.Retries)
+	case o.RetryDelay < 0:
+		return fmt.Errorf("the retry delay is negative: %v", o.RetryDelay)
+	}
+	return nil
+}
+
+// forCall describes s to the scheduler, with the defaults of a call of Run, RunTick or Try.
+func (s *Schedule) forCall(caller history.Caller) scheduler.Schedule {
+	o := s.opts
+	rules := due.Rules{
+		Caller:     caller,
+		Plan:       s.plan,
+		Periodic:   s.periodic,
+		SkipMissed: o.SkipMissed,
+		Jitter:     min(max(o.Jitter, 0), retry.Forever),
+		Attempts:   cmp.Or(o.Attempts, defaultAttempts),
+		Retries:    o.Retries,
+		RetryDelay: o.RetryDelay,
+	}
+	switch caller {
+	case history.ByRun:
+		rules.RetryDelay = cmp.Or(o.RetryDelay, defaultRetryDelay)
+	case history.ByTry:
+		rules.Attempts, rules.Retries = math.MaxInt, 0
+	}
+	return scheduler.Schedule{Name: s.name, Rules: rules, Grace: o.Grace, OptionsErr: o.check()}
+}
