@@ -58,3 +58,8 @@ func (c *entryCache) onPausedTick(tick time.Time) { c.seenRunning = tick }
 func (c *entryCache) needsActions(e *history.Entries, isNotified bool) bool {
 	return !c.isInformed || due.ExpectsRequest(time.Now(), e, isNotified)
 }
+
+// expectsRequest reports whether the history is fresh, and a poll would read the actions.
+func (c *entryCache) expectsRequest(isNotified bool) bool {
+	return c.isFresh && c.needsActions(&c.entries, isNotified)
+}

@@ -2,7 +2,9 @@ package slots
 
 import (
 	"context"
+	"runtime"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -235,5 +237,51 @@ func TestTimeoutsDoNotMakeSlowResponsesUsual(t *testing.T) {
 			held[1].Observe(time.Second, false)
 		}
 		wantUsed(t, p, "after slow responses", minSize)
+	})
+}
+
+func TestStepHoldsItsSlotExceptWhileItYields(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := new(Pool)
+		s := p.NewSlot(time.Hour)
+		err := s.Do(t.Context(), Tick, func() error {
+			wantUsed(t, p, "in a step", 1)
+			for used, resume := range []bool{false, true} {
+				got := s.Yield(t.Context(), Finish, func() bool {
+					wantUsed(t, p, "during a wait", 0)
+					return resume
+				})
+				if got != resume {
+					t.Errorf("Yield has returned %v after a wait that has returned %v", got, resume)
+				}
+				wantUsed(t, p, "after a wait", used)
+			}
+			return context.Canceled
+		})
+		if err != context.Canceled {
+			t.Errorf("Do has returned %v", err)
+		}
+		wantUsed(t, p, "after the step", 0)
+	})
+}
+
+// The deferred calls of a step release locks after a function that has ended its goroutine.
+func TestStepGetsItsSlotBackIfAWaitEndsTheGoroutine(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := new(Pool)
+		s := p.NewSlot(time.Hour)
+		var step sync.WaitGroup
+		step.Go(func() {
+			s.Do(t.Context(), Tick, func() error {
+				defer wantUsed(t, p, "in a deferred call", 1)
+				s.Yield(t.Context(), Finish, func() bool {
+					runtime.Goexit()
+					return false
+				})
+				return nil
+			})
+		})
+		step.Wait()
+		wantUsed(t, p, "after the step", 0)
 	})
 }

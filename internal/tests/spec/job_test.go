@@ -647,6 +647,28 @@ func TestJobGraceEndsWithAnOuterLease(t *testing.T) {
 	})
 }
 
+func TestJobGraceEndsWithEitherOfTwoOuterLeases(t *testing.T) {
+	for _, lost := range []string{"a-region", "b-shard"} {
+		withFleet(t, func(t *testing.T, f *fleet) {
+			ctx, stop := context.WithTimeout(t.Context(), time.Minute)
+			defer stop()
+			time.AfterFunc(2*time.Minute, func() { f.backend.Expire(lost) })
+			var cause error
+			pawl.All(f.observer.Mutex("a-region"), f.observer.Mutex("b-shard")).Do(ctx, func(ctx context.Context) error {
+				job := f.observer.Schedule("job", time.Hour).With(pawl.ScheduleOptions{Grace: time.Hour})
+				return job.Run(ctx, func(ctx context.Context) error {
+					<-ctx.Done()
+					cause = context.Cause(ctx)
+					return cause
+				})
+			})
+			wantIs(t, cause, pawl.ErrLost)
+			wantText(t, cause, lost)
+			want(t, "Run returned after", time.Since(f.epoch), 2*time.Minute)
+		})
+	}
+}
+
 func TestJobOptionsAreChecked(t *testing.T) {
 	withFleet(t, func(t *testing.T, f *fleet) {
 		for _, o := range []pawl.ScheduleOptions{{Attempts: -1}, {Grace: -1}, {Jitter: -1}, {Retries: -1}, {RetryDelay: -1}} {
