@@ -5,15 +5,12 @@ import (
 	"os"
 	"runtime/debug"
 	"sync"
-	"sync/atomic"
 
-	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/client/retry"
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
-// This file keeps hooks and loggers from harming the client: it calls them in the background, recovers their panics,
-// and limits repeated log records. It also ends the process after a panic that the client cannot survive.
+// This file keeps hooks and loggers from harming the client: it calls them in the background, and recovers their
+// panics. It also ends the process after a panic that the client cannot survive.
 
 // maxCallbacks bounds a callbackQueue. It is large enough for one event about each of 100,000 leases.
 const maxCallbacks = 1 << 17
@@ -120,12 +117,4 @@ func crashOnPanic() {
 	message := fmt.Sprintf("pawl: the client cannot continue after a panic: %v\n\n%s", value, debug.Stack())
 	go func() { panic(message) }()
 	select {}
-}
-
-// logLimiter limits log records to one per logInterval. The zero value allows the next one.
-type logLimiter struct{ next atomic.Int64 }
-
-func (l *logLimiter) allow() bool {
-	now, next := driver.Now(), l.next.Load()
-	return int64(now) >= next && l.next.CompareAndSwap(next, int64(now.Add(retry.LogInterval)))
 }

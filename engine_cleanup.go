@@ -24,7 +24,7 @@ const (
 	// A cleanup is overdue if it was older than overdueAfter when its last attempt failed. The backoff after that attempt
 	// does not count, since the backend may have recovered meanwhile. The attempts of overdue cleanups need one of a few
 	// slots, so that a shard that is down does not delay the cleanups on the others. An attempt that fails keeps its slot
-	// for about maxBackoff. So a backend that fails them all gets at most about 8 a second.
+	// for about retry.MaxBackoff. So a backend that fails them all gets at most about 8 a second.
 	overdueAfter        = 2 * time.Second
 	overdueSlots        = maxCleanupWorkers / 2 // if the last attempt of an overdue cleanup has succeeded
 	overdueSlotsFailing = 8                     // otherwise
@@ -58,7 +58,7 @@ type cleanupQueue struct {
 	workers         int
 	slotsInUse      int  // by attempts of overdue cleanups
 	overdueSucceeds bool // the last of those attempts has succeeded
-	overflow        logLimiter
+	overflow        retry.LogLimiter
 }
 
 func (q *cleanupQueue) init() { q.byID, q.byName = map[string]*cleanup{}, map[string]*list.List{} }
@@ -131,7 +131,7 @@ func (c *core) boundCleanupsLocked(cu *cleanup) {
 	cu.byAge = q.inDoubt.PushBack(cu)
 	if q.inDoubt.Len() > maxCleanupsInDoubt {
 		oldest := q.inDoubt.Front().Value.(*cleanup)
-		if q.overflow.allow() {
+		if q.overflow.Allow() {
 			oldest.hold.client.warn("pawl: too many requests await cleanup; the oldest are left to expire with their "+
 				"TTL or session", "lock", oldest.hold.Name)
 		}
