@@ -10,8 +10,7 @@ import (
 	"github.com/pawl-lock/pawl/fence"
 	"github.com/pawl-lock/pawl/fence/sqltx"
 	"github.com/pawl-lock/pawl/internal/drivers/sqlerr"
-	"github.com/pawl-lock/pawl/internal/drivers/sqlrole"
-	"github.com/pawl-lock/pawl/internal/drivers/sqltext"
+	"github.com/pawl-lock/pawl/internal/drivers/sqlkit"
 )
 
 // entry reads and writes the record of one key.
@@ -38,7 +37,7 @@ type row struct {
 // those, but they are twice as long, and count against max_allowed_packet.
 const maxHexResult = 16 << 10
 
-// read returns the record, or sqlrole.ErrReadOnly if the server's data may be outdated.
+// read returns the record, or sqlkit.ErrReadOnly if the server's data may be outdated.
 func (e entry) read(ctx context.Context, db sqltx.Conn) (r row, err error) {
 	key, args := e.Dialect.Place("$1"), []any{[]byte(e.key)}
 	if e.Dialect == fence.MySQL {
@@ -48,7 +47,7 @@ func (e entry) read(ctx context.Context, db sqltx.Conn) (r row, err error) {
 	if e.Dialect == fence.PostgreSQL {
 		hasStandby = "COALESCE(current_setting('synchronous_standby_names', true), '') <> ''"
 	}
-	q := "SELECT n.ms, r.ends, r.run, r.result, " + hasStandby + ", " + sqlrole.ReadOnly(e.Dialect) +
+	q := "SELECT n.ms, r.ends, r.run, r.result, " + hasStandby + ", " + sqlkit.ReadOnly(e.Dialect) +
 		" FROM (SELECT " + e.now() + " AS ms) n LEFT JOIN " + e.table + " r ON r.name = " + key
 	var now int64
 	var ends sql.NullInt64
@@ -58,7 +57,7 @@ func (e entry) read(ctx context.Context, db sqltx.Conn) (r row, err error) {
 		return row{}, err
 	}
 	if readOnly {
-		return row{}, sqlrole.ErrReadOnly
+		return row{}, sqlkit.ErrReadOnly
 	}
 	r.run, r.exists, r.live = run.String, ends.Valid, ends.Valid && ends.Int64 > now
 	return r, nil
@@ -92,7 +91,7 @@ func (e entry) write(ctx context.Context, tx sqltx.Conn, r, before row) (bool, e
 		"ON CONFLICT (name) DO UPDATE SET ends = excluded.ends, run = excluded.run, hold = excluded.hold, " +
 		"token = excluded.token, result = excluded.result WHERE old.run = $7"
 	if e.Dialect == fence.PostgreSQL {
-		q += " RETURNING " + sqltext.PostgresDurable + ", " + sqltext.PostgresDefaultIdle(0)
+		q += " RETURNING " + sqlkit.PostgresDurable + ", " + sqlkit.PostgresDefaultIdle(0)
 	}
 	n, err := tx.Exec(ctx, e.Dialect.Place(q), []byte(e.key), window, r.run, r.hold, r.token, r.result, before.run)
 	return err == nil && n > 0, err

@@ -9,7 +9,7 @@ import (
 
 	"github.com/pawl-lock/pawl/fence"
 	"github.com/pawl-lock/pawl/fence/sqltx"
-	"github.com/pawl-lock/pawl/internal/drivers/sqlrole"
+	"github.com/pawl-lock/pawl/internal/drivers/sqlkit"
 )
 
 // Table stores the records in the database that the work changes. It is plain data and safe for concurrent use. It
@@ -73,7 +73,7 @@ func (t Table) SweepIn(ctx context.Context, db sqltx.Conn) (int64, error) {
 		return 0, err
 	}
 	if t.Dialect == fence.MySQL {
-		if err := sqlrole.CheckMySQL(ctx, db); err != nil {
+		if err := sqlkit.CheckMySQLWritable(ctx, db); err != nil {
 			return 0, fmt.Errorf("record: sweep: %w", err)
 		}
 	}

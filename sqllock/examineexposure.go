@@ -6,8 +6,7 @@ import (
 	"strings"
 
 	"github.com/pawl-lock/pawl/internal/drivers/checkup"
-	"github.com/pawl-lock/pawl/internal/drivers/sqlcreate"
-	"github.com/pawl-lock/pawl/internal/drivers/sqltext"
+	"github.com/pawl-lock/pawl/internal/drivers/sqlkit"
 )
 
 // This file finds pawl's tables that Supabase serves to the internet: those in the schema public on which one of its roles has
@@ -22,14 +21,14 @@ func (c *conn) examineExposure(ctx context.Context, l *checkup.List) {
 		names = append(names, g.name)
 	}
 	for i, name := range names {
-		names[i] = sqltext.Literal(PostgreSQL, name)
+		names[i] = sqlkit.Literal(PostgreSQL, name)
 	}
 
 	query := fmt.Sprintf(`SELECT COALESCE(string_agg(DISTINCT 'public.' || quote_ident(t.relname), ', '), ''),
 	COALESCE(string_agg(DISTINCT r.name, ', '), '')
 FROM pg_class AS t, aclexplode(t.relacl) AS a, (%s) AS r
 WHERE t.relnamespace = to_regnamespace('public') AND t.relname IN (%s) AND NOT t.relrowsecurity AND a.grantee = r.oid`,
-		sqlcreate.PublicRoles, strings.Join(names, ", "))
+		sqlkit.PublicRoles, strings.Join(names, ", "))
 	var tables, roles string
 	err := c.queryText(ctx, query, into(&tables, &roles))
 	if err != nil || tables == "" { // The finding about the tables needs the same catalog, and reports the error.

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/drivers/sqlcreate"
+	"github.com/pawl-lock/pawl/internal/drivers/sqlkit"
 )
 
 // This file names the tables, creates them, and checks that existing ones have the columns that the driver needs.
@@ -66,18 +66,18 @@ func (c *conn) createTables(ctx context.Context, missing []string) error {
 	return c.warnOfOtherSchemas(ctx, newTables)
 }
 
-// tableSet describes the tables to package sqlcreate.
-func (c *conn) tableSet() sqlcreate.Set {
+// tableSet describes the tables to package sqlkit.
+func (c *conn) tableSet() sqlkit.TableSet {
 	d, name := c.driver, c.driver.opts.Table
 	if name == defaultTable {
 		name = ""
 	}
-	set := sqlcreate.Set{Dialect: d.kind, Columns: []string{"k", "rev", "state"}, SkippedByReplicas: true,
-		Naming: `in Options.Table as "schema.table"`, Migration: sqlcreate.SchemaCommand(d.kind, "locks", name)}
+	set := sqlkit.TableSet{Dialect: d.kind, Columns: []string{"k", "rev", "state"}, SkippedByReplicas: true,
+		Naming: `in Options.Table as "schema.table"`, Migration: sqlkit.SchemaCommand(d.kind, "locks", name)}
 
 	statements := strings.Split(c.statements["schema"], ";\n")
 	for i, table := range c.tables.all() {
-		set.Tables = append(set.Tables, sqlcreate.Table{Schema: c.tables.schema, Name: table, Statement: statements[i]})
+		set.Tables = append(set.Tables, sqlkit.Table{Schema: c.tables.schema, Name: table, Statement: statements[i]})
 	}
 	return set
 }
@@ -142,11 +142,11 @@ func Schema(dialect Dialect, opts *Options) (string, error) {
 	statements := parseStatements(p.source, names.placeholders())
 	insert := cmp.Or(statements["initial_state"], statements["initialize"])
 
-	var created []sqlcreate.Table
+	var created []sqlkit.Table
 	for _, table := range names.all() {
-		created = append(created, sqlcreate.Table{Schema: names.schema, Name: table})
+		created = append(created, sqlkit.Table{Schema: names.schema, Name: table})
 	}
-	return strings.TrimSpace(statements["schema"]+"\n\n"+insert) + "\n" + sqlcreate.Revocations(dialect, created...), nil
+	return strings.TrimSpace(statements["schema"]+"\n\n"+insert) + "\n" + sqlkit.Revocations(dialect, created...), nil
 }
 
 var column = regexp.MustCompile(`(?m)^\t(\w+) +(\w+)([^,\n-]*)`)

@@ -9,7 +9,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/fence/sqltx"
-	"github.com/pawl-lock/pawl/internal/drivers/sqlcreate"
+	"github.com/pawl-lock/pawl/internal/drivers/sqlkit"
 	"github.com/pawl-lock/pawl/sqllock/internal/dbconn"
 	"github.com/pawl-lock/pawl/sqllock/internal/fault"
 )
@@ -61,19 +61,19 @@ func (d *Driver) create(ctx context.Context) error {
 	return err
 }
 
-// tableSet describes the tables to package sqlcreate.
-func (d *Driver) tableSet() sqlcreate.Set {
+// tableSet describes the tables to package sqlkit.
+func (d *Driver) tableSet() sqlkit.TableSet {
 	l := d.layout
-	set := sqlcreate.Set{
+	set := sqlkit.TableSet{
 		Dialect:           d.kind,
-		Tables:            []sqlcreate.Table{sqlcreate.Named(l.table, l.createTable)},
+		Tables:            []sqlkit.Table{sqlkit.NamedTable(l.table, l.createTable)},
 		Columns:           []string{l.key, l.by, l.until},
 		SkippedByReplicas: true,
 		Naming:            `for both tables of the layout, as "schema.table"`,
 		Migration:         strings.Join(strings.Fields(strings.Join(l.schema(d.kind), "; ")), " "),
 	}
 	if l.tokens != "" {
-		set.Tables = append(set.Tables, sqlcreate.Named(l.tokens, tokens(d.kind, l.tokens)))
+		set.Tables = append(set.Tables, sqlkit.NamedTable(l.tokens, tokens(d.kind, l.tokens)))
 	}
 	return set
 }

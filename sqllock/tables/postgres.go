@@ -6,7 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 
-	"github.com/pawl-lock/pawl/internal/drivers/sqltext"
+	"github.com/pawl-lock/pawl/internal/drivers/sqlkit"
 	"github.com/pawl-lock/pawl/sqllock/internal/role"
 )
 
@@ -63,7 +63,7 @@ func (p postgres) after(s *statement, t *table, us int64) string {
 
 func (postgres) readOnly() string { return role.PostgresReadOnly }
 func (postgres) writable() string { return "" }
-func (postgres) durable() string  { return " AND " + sqltext.PostgresDurable }
+func (postgres) durable() string  { return " AND " + sqlkit.PostgresDurable }
 
 func (postgres) indexHint(*table) string { return "" }
 
@@ -81,7 +81,7 @@ func (p postgres) extend(s *statement, t *table, rows []*row, until int64) {
 
 func (postgres) begin(ctx context.Context, c *sql.Conn, o txOptions) (restore string, err error) {
 	_, err = c.ExecContext(ctx, fmt.Sprint("START TRANSACTION; SET LOCAL idle_in_transaction_session_timeout = ",
-		o.idleTimeout().Milliseconds(), "; SELECT ", sqltext.PostgresDurable))
+		o.idleTimeout().Milliseconds(), "; SELECT ", sqlkit.PostgresDurable))
 	return "", err
 }
 

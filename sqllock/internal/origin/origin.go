@@ -9,7 +9,7 @@ import (
 	"fmt"
 
 	"github.com/pawl-lock/pawl/fence/sqltx"
-	"github.com/pawl-lock/pawl/internal/drivers/sqltext"
+	"github.com/pawl-lock/pawl/internal/drivers/sqlkit"
 )
 
 // Origin is where a table was found. The zero value checks nothing.
@@ -21,10 +21,10 @@ type Origin struct {
 // Find returns an expression for the schema in which a connection finds a table, which is NULL if it finds none.
 func Find(d sqltx.Dialect, table string) string {
 	if d == sqltx.MySQL {
-		return "IF(" + sqltext.MySQLTableExists("", table) + ", CAST(DATABASE() AS BINARY), NULL)"
+		return "IF(" + sqlkit.MySQLTableExists("", table) + ", CAST(DATABASE() AS BINARY), NULL)"
 	}
 	return "(SELECT name::text FROM unnest(current_schemas(false)) WITH ORDINALITY AS path (name, position) " +
-		"WHERE to_regclass(quote_ident(name) || " + sqltext.Literal(d, "."+d.Quote(table)) + ") IS NOT NULL ORDER BY position LIMIT 1)"
+		"WHERE to_regclass(quote_ident(name) || " + sqlkit.Literal(d, "."+d.Quote(table)) + ") IS NOT NULL ORDER BY position LIMIT 1)"
 }
 
 // Same returns the condition that a connection finds the same table. On PostgreSQL, it also holds once that table has been
@@ -38,7 +38,7 @@ func (o Origin) Same() string {
 		return fmt.Sprintf("(CAST(DATABASE() AS BINARY) = X'%x')", o.Schema)
 	}
 	return fmt.Sprintf("COALESCE(to_regclass(%s) = %s::regclass, TRUE)",
-		sqltext.Literal(d, d.Quote(o.Schema)+"."+d.Quote(o.Table)), sqltext.Literal(d, d.Quote(o.Table)))
+		sqlkit.Literal(d, d.Quote(o.Schema)+"."+d.Quote(o.Table)), sqlkit.Literal(d, d.Quote(o.Table)))
 }
 
 // Elsewhere returns the error for a connection that finds another table. It is not permanent, since the next call may get

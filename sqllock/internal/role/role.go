@@ -5,14 +5,14 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pawl-lock/pawl/internal/drivers/sqlrole"
+	"github.com/pawl-lock/pawl/internal/drivers/sqlkit"
 )
 
 // The SQL conditions that hold on a read-only server. Every read returns one. PostgreSQL refuses writes by itself, but
 // MySQL and MariaDB let administrators write, so there every write checks the condition too.
 const (
-	PostgresReadOnly = sqlrole.PostgresReadOnly
-	MySQLReadOnly    = sqlrole.MySQLReadOnly
+	PostgresReadOnly = sqlkit.PostgresReadOnly
+	MySQLReadOnly    = sqlkit.MySQLReadOnly
 )
 
 // Action is what to do after a read.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
 	"github.com/pawl-lock/pawl/fence"
-	"github.com/pawl-lock/pawl/internal/drivers/sqlcreate"
+	"github.com/pawl-lock/pawl/internal/drivers/sqlkit"
 	"github.com/pawl-lock/pawl/record"
 	"github.com/pawl-lock/pawl/sqllock"
 )
@@ -45,7 +45,7 @@ var schemas = map[string]func(d dialect, table string) (string, error){
 
 // migration completes the CREATE TABLE of a table.
 func (d dialect) migration(table, statement string) string {
-	return statement + ";\n" + sqlcreate.Revocations(d.guards, sqlcreate.Named(table, statement))
+	return statement + ";\n" + sqlkit.Revocations(d.guards, sqlkit.NamedTable(table, statement))
 }
 
 func newSchema() *cobra.Command {

@@ -4,8 +4,8 @@ import (
 	"context"
 	"strings"
 
-	"github.com/pawl-lock/pawl/internal/drivers/sqlcreate"
 	"github.com/pawl-lock/pawl/internal/drivers/sqlerr"
+	"github.com/pawl-lock/pawl/internal/drivers/sqlkit"
 )
 
 // This file keeps the tables of a sale out of PostgreSQL's logical replication. A subscriber stops at the first row of a
@@ -23,7 +23,7 @@ const (
 
 // mayPublishNewTables reports whether a publication would include a new table, or this user is not allowed to know.
 func (d *shopDB) mayPublishNewTables(ctx context.Context) (bool, error) {
-	for _, query := range sqlcreate.PublicationQueries("") {
+	for _, query := range sqlkit.PublicationQueries("") {
 		var publication string
 		err := d.write.QueryRowContext(ctx, query).Scan(&publication)
 

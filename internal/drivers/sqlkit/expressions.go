@@ -1,5 +1,6 @@
-// Package sqltext has the SQL expressions that sqllock, the shared tables, fence and record have in common.
-package sqltext
+package sqlkit
+
+// This file has literals, conditions and the settings of a transaction, as parts of statements.
 
 import (
 	"fmt"

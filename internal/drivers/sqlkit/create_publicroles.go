@@ -1,4 +1,4 @@
-package sqlcreate
+package sqlkit
 
 // This file keeps pawl's tables from the roles through which Supabase serves tables to the internet. Default privileges may give
 // those roles every new table.
@@ -18,7 +18,7 @@ var PublicRoles = "SELECT name, to_regrole(name) AS oid FROM unnest(ARRAY['" + s
 	"WHERE to_regrole(name) IS NOT NULL AND name <> current_user"
 
 // publicRoles returns the names of [PublicRoles] as a list for REVOKE.
-func (s Set) publicRoles(ctx context.Context, c sqltx.Conn) (roles string, err error) {
+func (s TableSet) publicRoles(ctx context.Context, c sqltx.Conn) (roles string, err error) {
 	if s.Dialect != sqltx.PostgreSQL {
 		return "", nil
 	}
@@ -33,10 +33,10 @@ func (t Table) statementWithout(roles string) string {
 		return t.Statement
 	}
 	create := strings.TrimSuffix(strings.Replace(t.Statement, " IF NOT EXISTS", "", 1), ";")
-	return "DO " + literal(fmt.Sprintf("BEGIN %s; REVOKE ALL ON %s FROM %s; END", create, t.quoted(sqltx.PostgreSQL), roles))
+	return "DO " + postgresLiteral(fmt.Sprintf("BEGIN %s; REVOKE ALL ON %s FROM %s; END", create, t.quoted(sqltx.PostgreSQL), roles))
 }
 
-// Revocations returns the end of a migration that creates some tables. It does for them what [Set.Create] does, and is empty
+// Revocations returns the end of a migration that creates some tables. It does for them what [TableSet.Create] does, and is empty
 // except on PostgreSQL. The semicolons within a statement are escaped, because many tools split a migration at each.
 func Revocations(d sqltx.Dialect, tables ...Table) string {
 	if d != sqltx.PostgreSQL {
@@ -52,7 +52,7 @@ func Revocations(d sqltx.Dialect, tables ...Table) string {
 	for _, role := range publicRoleNames {
 		block := fmt.Sprintf("BEGIN IF to_regrole('%s') IS NOT NULL AND current_user <> '%[1]s' THEN REVOKE ALL ON %s FROM %[1]s; END IF; END",
 			role, strings.Join(names, ", "))
-		text.WriteString("DO " + strings.ReplaceAll(literal(block), ";", `\073`) + ";\n")
+		text.WriteString("DO " + strings.ReplaceAll(postgresLiteral(block), ";", `\073`) + ";\n")
 	}
 	return text.String()
 }

@@ -1,4 +1,4 @@
-package sqlcreate
+package sqlkit
 
 // This file has the reasons not to create a table. Each refusal says how to go on.
 
@@ -11,7 +11,7 @@ import (
 	"github.com/pawl-lock/pawl/fence/sqltx"
 )
 
-func (s Set) check(ctx context.Context, c sqltx.Conn, missing []Table) error {
+func (s TableSet) check(ctx context.Context, c sqltx.Conn, missing []Table) error {
 	if s.Dialect == sqltx.MySQL && s.SkippedByReplicas {
 		return s.checkBinaryLog(ctx, c)
 	}
@@ -36,10 +36,10 @@ func (s Set) check(ctx context.Context, c sqltx.Conn, missing []Table) error {
 // search_path which begins with the name of that schema, or has no other entry. One such as "$user", public, extensions only
 // finds more objects. It must come from the client's URL, SET or ALTER ROLE, since that of the server or the database is
 // that of all clients.
-func (s Set) checkOtherSchemas(ctx context.Context, c sqltx.Conn, t Table) error {
+func (s TableSet) checkOtherSchemas(ctx context.Context, c sqltx.Conn, t Table) error {
 	columns := make([]string, len(s.Columns))
 	for i, name := range s.Columns {
-		columns[i] = literal(name)
+		columns[i] = postgresLiteral(name)
 	}
 	query := fmt.Sprintf(`SELECT count(*), COALESCE(min(n.nspname::text), ''), COALESCE(current_schema(), ''), quote_ident(session_user)
 FROM pg_catalog.pg_class AS t JOIN pg_catalog.pg_namespace AS n ON n.oid = t.relnamespace
@@ -48,7 +48,7 @@ WHERE t.relname = %s AND t.relkind IN ('r', 'p') AND t.relpersistence <> 't' AND
 	AND NOT EXISTS (SELECT FROM pg_catalog.pg_settings, btrim(split_part(setting, ',', 1), ' "') AS first
 		WHERE name = 'search_path' AND source IN ('client', 'session', 'user', 'database user')
 			AND (current_schema() IN (first, lower(first)) OR strpos(setting, ',') = 0))`,
-		literal(t.Name), strings.Join(columns, ", "), len(columns))
+		postgresLiteral(t.Name), strings.Join(columns, ", "), len(columns))
 
 	var others int
 	var other, own, user string
@@ -68,7 +68,7 @@ WHERE t.relname = %s AND t.relkind IN ('r', 'p') AND t.relpersistence <> 't' AND
 
 // checkPublications refuses a table that logical replication would send to a subscriber, which stops at the first row of a
 // table that it lacks.
-func (s Set) checkPublications(ctx context.Context, c sqltx.Conn, t Table) error {
+func (s TableSet) checkPublications(ctx context.Context, c sqltx.Conn, t Table) error {
 	var hasSlot bool
 	err := readIfAllowed(ctx, c, "SELECT EXISTS (SELECT FROM pg_catalog.pg_replication_slots "+
 		"WHERE plugin = 'pgoutput' AND database = current_database())", &hasSlot)
@@ -95,7 +95,7 @@ func (s Set) checkPublications(ctx context.Context, c sqltx.Conn, t Table) error
 func PublicationQueries(schema string) []string {
 	target := "current_schema()"
 	if schema != "" {
-		target = literal(schema)
+		target = postgresLiteral(schema)
 	}
 	const name = "SELECT COALESCE(min(p.pubname::text), '') FROM pg_catalog.pg_publication AS p "
 	return []string{
@@ -111,7 +111,7 @@ const (
 	StatementLogRemedy = "run SET GLOBAL binlog_format = 'ROW', put that into the server's configuration too, and restart the clients"
 )
 
-func (s Set) checkBinaryLog(ctx context.Context, c sqltx.Conn) error {
+func (s TableSet) checkBinaryLog(ctx context.Context, c sqltx.Conn) error {
 	var logged bool
 	var format string
 	err := readIfAllowed(ctx, c, "SELECT @@log_bin, @@binlog_format", &logged, &format)

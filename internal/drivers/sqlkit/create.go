@@ -1,8 +1,8 @@
-// Package sqlcreate creates pawl's tables in a database that an application may share, unless new tables would do harm there.
-// sqllock, the shared tables and fence create theirs through it.
+package sqlkit
+
+// This file creates pawl's tables in a database that an application may share, unless new tables would do harm there.
 //
 // It never refuses tables that exist. It skips a check that the server does not let this user make.
-package sqlcreate
 
 import (
 	"context"
@@ -11,7 +11,6 @@ import (
 
 	"github.com/pawl-lock/pawl/fence/sqltx"
 	"github.com/pawl-lock/pawl/internal/drivers/sqlerr"
-	"github.com/pawl-lock/pawl/internal/drivers/sqltext"
 )
 
 // Table is a table that may have to be created.
@@ -20,8 +19,8 @@ type Table struct {
 	Statement    string // its CREATE TABLE IF NOT EXISTS
 }
 
-// Named returns the Table for a name of the form "table" or "schema.table".
-func Named(name, statement string) Table {
+// NamedTable returns the Table for a name of the form "table" or "schema.table".
+func NamedTable(name, statement string) Table {
 	if schema, table, ok := strings.Cut(name, "."); ok {
 		return Table{schema, table, statement}
 	}
@@ -35,8 +34,8 @@ func (t Table) quoted(d sqltx.Dialect) string {
 	return d.Quote(t.Schema) + "." + d.Quote(t.Name)
 }
 
-// Set is tables that are used together.
-type Set struct {
+// TableSet is tables that are used together.
+type TableSet struct {
 	Dialect sqltx.Dialect
 	Tables  []Table
 
@@ -50,7 +49,7 @@ type Set struct {
 	Naming, Migration string
 }
 
-// SchemaCommand returns a [Set.Migration] for tables that the command prints. name is "" for the default.
+// SchemaCommand returns a [TableSet.Migration] for tables that the command prints. name is "" for the default.
 func SchemaCommand(d sqltx.Dialect, part, name string) string {
 	dialect := "postgres"
 	if d == sqltx.MySQL {
@@ -65,7 +64,7 @@ func SchemaCommand(d sqltx.Dialect, part, name string) string {
 
 // Create creates those of the tables that c does not find. A refusal matches driver.ErrInvalid, and has created nothing.
 // c must not be a transaction, since a check that is skipped may have failed.
-func (s Set) Create(ctx context.Context, c sqltx.Conn) error {
+func (s TableSet) Create(ctx context.Context, c sqltx.Conn) error {
 	missing, err := s.missing(ctx, c)
 	if err != nil || len(missing) == 0 {
 		return err
@@ -88,15 +87,15 @@ func (s Set) Create(ctx context.Context, c sqltx.Conn) error {
 
 // missing returns the tables that may not exist. One that is further down PostgreSQL's search_path does exist: CREATE
 // TABLE IF NOT EXISTS would hide it behind a new one.
-func (s Set) missing(ctx context.Context, c sqltx.Conn) (missing []Table, err error) {
+func (s TableSet) missing(ctx context.Context, c sqltx.Conn) (missing []Table, err error) {
 	if s.Dialect == sqltx.SQLite {
 		return s.Tables, nil
 	}
 
 	for _, t := range s.Tables {
-		condition := sqltext.MySQLTableExists(t.Schema, t.Name)
+		condition := MySQLTableExists(t.Schema, t.Name)
 		if s.Dialect == sqltx.PostgreSQL {
-			condition = "to_regclass(" + literal(t.quoted(s.Dialect)) + ") IS NOT NULL"
+			condition = "to_regclass(" + postgresLiteral(t.quoted(s.Dialect)) + ") IS NOT NULL"
 		}
 
 		var exists bool
@@ -110,7 +109,7 @@ func (s Set) missing(ctx context.Context, c sqltx.Conn) (missing []Table, err er
 	return missing, nil
 }
 
-func literal(text string) string { return sqltext.Literal(sqltx.PostgreSQL, text) }
+func postgresLiteral(text string) string { return Literal(sqltx.PostgreSQL, text) }
 
 // readIfAllowed reads one row. It leaves into unchanged if this user may not read what the query needs, or if the server
 // lacks it, as an old or a merely compatible one can.

@@ -1,8 +1,9 @@
-// Package sqlrole recognizes a SQL server that is read-only: a replica, or a primary that was demoted.
+package sqlkit
+
+// This file recognizes a server that is read-only: a replica, or a primary that was demoted.
 //
 // PostgreSQL refuses writes there by itself. MySQL and MariaDB let administrators write, which makes the server diverge
 // from its primary. On all of them, what a read returns may be outdated.
-package sqlrole
 
 import (
 	"context"
@@ -37,9 +38,9 @@ func ReadOnly(d sqltx.Dialect) string {
 	return "0"
 }
 
-// PostgresRefused reports whether PostgreSQL has refused a statement because it is read-only. A standby also refuses all
+// IsPostgresReadOnly reports whether PostgreSQL has refused a statement because it is read-only. A standby also refuses all
 // serializable statements and all reads of unlogged tables, with the code of a feature that the server lacks.
-func PostgresRefused(err error) bool {
+func IsPostgresReadOnly(err error) bool {
 	switch sqlerr.Of(err).SQLState {
 	case "25006": // read_only_sql_transaction
 		return true
@@ -50,8 +51,8 @@ func PostgresRefused(err error) bool {
 	return false
 }
 
-// CheckMySQL returns ErrReadOnly if a server of the MySQL dialect is read-only.
-func CheckMySQL(ctx context.Context, c sqltx.Conn) error {
+// CheckMySQLWritable returns ErrReadOnly if a server of the MySQL dialect is read-only.
+func CheckMySQLWritable(ctx context.Context, c sqltx.Conn) error {
 	var readOnly bool
 	// FOR UPDATE locks nothing here. It makes a proxy that has replicas for reads choose the primary.
 	if err := c.Row(ctx, "SELECT "+MySQLReadOnly+" FOR UPDATE", nil, &readOnly); err != nil {
