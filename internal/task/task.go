@@ -95,6 +95,13 @@ func (g *Group) Add(n int) {
 	}
 }
 
+// Count returns the current count.
+func (g *Group) Count() int {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.n
+}
+
 // Idle returns a channel that is closed when the count is 0.
 func (g *Group) Idle() <-chan struct{} {
 	c := make(chan struct{})
