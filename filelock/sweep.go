@@ -11,8 +11,6 @@ import (
 	"os"
 	"strings"
 	"time"
-
-	"github.com/pawl-lock/pawl/driver"
 )
 
 const (
@@ -24,13 +22,9 @@ const (
 
 // sweepIfDue starts a sweep in the background now and then. Close sweeps too, which covers short-lived processes.
 func (d *Driver) sweepIfDue() {
-	now, due := driver.Now(), d.nextSweep.Load()
-	if int64(now) < due || !d.nextSweep.CompareAndSwap(due, int64(now.Add(backgroundTimeout))) {
-		return
-	}
-	d.life.Go(func() {
+	d.sweeps.StartIfDue(d.life, 0, func() {
 		files := d.sweepAndLog()
-		d.nextSweep.Store(int64(driver.Now().Add(minSweepInterval + time.Duration(files)*sweepDelayByFile)))
+		d.sweeps.Postpone(minSweepInterval + time.Duration(files)*sweepDelayByFile)
 	})
 }
 

@@ -45,7 +45,7 @@ func testCleanupByShortLivedDrivers(t *testing.T, s *sqltest.Server) {
 	}
 	for range 40 * 16 {
 		d := New(db, PostgreSQL, &Options{Table: "brief"})
-		d.cleanup.next = time.Now().Add(time.Hour) // However slow the machine is, it does not live until its first run.
+		d.cleanup.runner.Postpone(time.Hour) // However slow the machine is, it does not live until its first run.
 		locks := pawl.New(d)
 		err := locks.Mutex("job").Do(t.Context(), func(context.Context) error { return nil })
 		var rows int

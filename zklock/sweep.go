@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strconv"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/go-zookeeper/zk"
@@ -47,8 +46,7 @@ const (
 type sweeper struct {
 	driver   *Driver
 	first    sync.Once
-	running  task.Group
-	busy     atomic.Bool // a sweep is in progress
+	runner   driverkit.Runner
 	failures driverkit.CleanupFailures
 
 	mu     sync.Mutex
@@ -63,6 +61,10 @@ func (s *sweeper) start() { s.first.Do(s.run) }
 func (s *sweeper) runAt(t time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.runAtLocked(t)
+}
+
+func (s *sweeper) runAtLocked(t time.Time) {
 	if s.closed || (!s.next.IsZero() && !t.Before(s.next)) {
 		return
 	}
@@ -74,6 +76,7 @@ func (s *sweeper) runAt(t time.Time) {
 	s.timer = time.AfterFunc(time.Until(t)+task.Jitter(time.Second), s.run)
 }
 
+// run starts a sweep. If one is in progress, it schedules another attempt.
 func (s *sweeper) run() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -82,25 +85,23 @@ func (s *sweeper) run() {
 		return
 	}
 
-	s.running.Add(1)
-	s.driver.tasks.Go(func() {
-		defer s.running.Add(-1)
-		if s.busy.Swap(true) {
-			s.runAt(time.Now().Add(time.Second))
-			return
-		}
-		defer s.busy.Store(false)
+	started := s.runner.StartIfDue(s.driver.tasks, 0, s.sweepAndLog)
+	if !started {
+		s.runAtLocked(time.Now().Add(time.Second))
+	}
+}
 
-		ctx, cancel := context.WithTimeout(s.driver.tasks, sweepTimeout)
-		defer cancel()
-		err := s.sweep(ctx)
-		if s.driver.tasks.Err() == nil {
-			s.failures.Note(s.driver.opts.Logger, "zklock", err)
-		}
-		if err != nil {
-			s.runAt(time.Now().Add(sweepTimeout))
-		}
-	})
+// sweepAndLog runs a sweep, and schedules a retry if it fails.
+func (s *sweeper) sweepAndLog() {
+	ctx, cancel := context.WithTimeout(s.driver.tasks, sweepTimeout)
+	defer cancel()
+	err := s.sweep(ctx)
+	if s.driver.tasks.Err() == nil {
+		s.failures.Note(s.driver.opts.Logger, "zklock", err)
+	}
+	if err != nil {
+		s.runAt(time.Now().Add(sweepTimeout))
+	}
 }
 
 func (s *sweeper) close() {
@@ -110,7 +111,7 @@ func (s *sweeper) close() {
 		s.timer.Stop()
 	}
 	s.mu.Unlock()
-	s.running.Wait(sweepCloseGrace)
+	s.runner.Wait(sweepCloseGrace)
 	s.failures.Close()
 }
 
