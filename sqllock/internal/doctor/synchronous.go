@@ -1,4 +1,4 @@
-package sqllock
+package doctor
 
 import (
 	"context"
@@ -22,13 +22,13 @@ const neonStorage = "walproposer"
 
 // examineStandbys compares the connected standbys of PostgreSQL with its synchronous_standby_names. It goes by their
 // names, because only a privileged user sees their sync_state.
-func (c *conn) examineStandbys(ctx context.Context, l *checkup.List, setting string) {
+func (db Database) examineStandbys(ctx context.Context, l *checkup.List, setting string) {
 	needed, names := parseStandbyNames(setting)
 	if needed == 0 || slices.Contains(names, neonStorage) {
 		return
 	}
 
-	standbys, err := c.pairs(ctx, "SELECT pid::text, application_name FROM pg_stat_replication")
+	standbys, err := db.pairs(ctx, "SELECT pid::text, application_name FROM pg_stat_replication")
 	if err != nil {
 		return
 	}
@@ -77,10 +77,10 @@ const maxSemiSyncWait = time.Minute
 var semiSyncNames = strings.NewReplacer("rpl_semi_sync_master_", "", "rpl_semi_sync_source_", "", "slave", "replica")
 
 // examineSemiSync checks a MySQL or MariaDB primary whose semi-synchronous replication is on.
-func (c *conn) examineSemiSync(ctx context.Context, l *checkup.List) {
+func (db Database) examineSemiSync(ctx context.Context, l *checkup.List) {
 	values := make(map[string]string)
 	for _, kind := range []string{"VARIABLES", "STATUS"} {
-		pairs, err := c.pairs(ctx, "SHOW GLOBAL "+kind+" LIKE 'rpl_semi_sync_%'")
+		pairs, err := db.pairs(ctx, "SHOW GLOBAL "+kind+" LIKE 'rpl_semi_sync_%'")
 		if err != nil {
 			return
 		}
@@ -104,16 +104,4 @@ func (c *conn) examineSemiSync(ctx context.Context, l *checkup.List) {
 			"commits wait up to %d s for semi-synchronous replicas, and %d of the %d needed are connected: "+
 				"the server grants no locks meanwhile", millis/1000, connected, needed)
 	}
-}
-
-// pairs runs a query that has two columns, and returns the second by the first.
-func (c *conn) pairs(ctx context.Context, query string) (map[string]string, error) {
-	pairs := make(map[string]string)
-	err := c.queryText(ctx, query, func(scan scanner) error {
-		var name, value string
-		err := scan(&name, &value)
-		pairs[name] = value
-		return err
-	})
-	return pairs, err
 }

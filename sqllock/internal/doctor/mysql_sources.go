@@ -1,4 +1,4 @@
-package sqllock
+package doctor
 
 import (
 	"context"
@@ -19,14 +19,14 @@ import (
 // since a replica that was promoted often keeps one.
 //
 // A member's own group does not count: the statement omits the channels of Group Replication, and Galera has none.
-func (m mysql) examineSources(ctx context.Context, c *conn, l *checkup.List) {
-	channels, keyword, err := m.readChannels(ctx, c)
+func (db Database) examineSources(ctx context.Context, l *checkup.List, product mysqlserver.Product) {
+	channels, keyword, err := db.readChannels(ctx, product)
 	switch {
 	case sqlerr.Of(err).MySQL != 0: // The user lacks a privilege, which the error names, or the server lacks the statement.
 		l.Fine(checkup.Replication, "not checked: whether this server is a writable replica: %v", err)
 		return
 	case err != nil:
-		cannotTell(l, checkup.Replication, checkup.Remedy(err, "see the error"), err)
+		CannotTell(l, checkup.Replication, checkup.Remedy(err, "see the error"), err)
 		return
 	}
 
@@ -56,19 +56,19 @@ func (m mysql) examineSources(ctx context.Context, c *conn, l *checkup.List) {
 
 // readChannels returns the replication channels, and the keyword of this server's statements about them: REPLICA, or
 // SLAVE on MySQL before 8.0.22. It does not go by the version, since a proxy may report one of its own.
-func (m mysql) readChannels(ctx context.Context, c *conn) (channels []channelStatus, keyword string, err error) {
-	if m.product == mysqlserver.MariaDB {
-		channels, err = c.channels(ctx, "SHOW ALL REPLICAS STATUS") // Without ALL it omits the channels that have a name.
+func (db Database) readChannels(ctx context.Context, product mysqlserver.Product) (channels []channelStatus, keyword string, err error) {
+	if product == mysqlserver.MariaDB {
+		channels, err = db.channels(ctx, "SHOW ALL REPLICAS STATUS") // Without ALL it omits the channels that have a name.
 		return channels, "REPLICA", err
 	}
 
 	const syntaxError = 1064
-	channels, err = c.channels(ctx, "SHOW REPLICA STATUS")
+	channels, err = db.channels(ctx, "SHOW REPLICA STATUS")
 	if sqlerr.Of(err).MySQL != syntaxError {
 		return channels, "REPLICA", err
 	}
 
-	channels, err = c.channels(ctx, "SHOW SLAVE STATUS")
+	channels, err = db.channels(ctx, "SHOW SLAVE STATUS")
 	return channels, "SLAVE", err
 }
 
@@ -86,22 +86,14 @@ func (s channelStatus) isStopped() bool {
 }
 
 // channels runs a query for the status of the replication channels. Its columns depend on the server's version.
-func (c *conn) channels(ctx context.Context, query string) (channels []channelStatus, err error) {
-	err = c.run(ctx, query, nil, func(text string, _ []any) error {
-		rows, err := c.sql.QueryContext(ctx, text)
+func (db Database) channels(ctx context.Context, query string) (channels []channelStatus, err error) {
+	err = db.Conn.Query(ctx, query, func(rows *sql.Rows) error {
+		channel, err := scanChannel(rows)
 		if err != nil {
 			return err
 		}
-		defer rows.Close()
-
-		for rows.Next() {
-			channel, err := scanChannel(rows)
-			if err != nil {
-				return err
-			}
-			channels = append(channels, channel)
-		}
-		return rows.Err()
+		channels = append(channels, channel)
+		return nil
 	})
 	return channels, err
 }

@@ -1,4 +1,4 @@
-package sqllock
+package doctor
 
 import (
 	"fmt"

@@ -1,4 +1,4 @@
-package sqllock
+package doctor
 
 import (
 	"context"
@@ -12,7 +12,7 @@ import (
 func TestExamineBlamesNoPrivilegeForATimeout(t *testing.T) {
 	for err, want := range map[error]bool{context.DeadlineExceeded: false, errors.New("permission denied"): true} {
 		var l checkup.List
-		cannotTell(&l, "clock", morePrivileges, err)
+		CannotTell(&l, "clock", MorePrivileges, err)
 		if got := strings.Contains(l[0].Remedy, "privileges"); got != want {
 			t.Errorf("after %q, the remedy is %q", err, l[0].Remedy)
 		}
