@@ -8,6 +8,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/drivers/state"
+	"github.com/pawl-lock/pawl/sqllock/internal/statejson"
 )
 
 // This file acquires a free name with one statement and no read: an upsert for any name, or an update that names share
@@ -22,7 +23,7 @@ type acquisition struct {
 // cutState cuts the encoded state around the four numbers that only the server knows.
 func (a acquisition) cutState() (head, middle, tail string) {
 	// No string in the JSON can contain these keys, because their quotes would be escaped.
-	text := encode(a.Contents)
+	text := statejson.Encode(a.Contents)
 	end := func(key string) int { return strings.Index(text, key) + len(key) }
 	return text[:end(`,"token":`)], text[strings.Index(text, `,"permits":`):end(`,"until":`)],
 		strings.TrimLeft(text[end(`,"since":`):], "0123456789")
@@ -200,7 +201,7 @@ func (s *step) reacquire(ctx context.Context) {
 	a := reacquisitions{first, make([][]byte, n), make([]string, n)}
 	for i, r := range s.requests {
 		a.keys[i] = keyOf(r.name)
-		a.heads[i] = string(encodeHead(driver.Exclusive, r.holdID))
+		a.heads[i] = string(statejson.EncodeHead(driver.Exclusive, r.holdID))
 	}
 	response := s.conn.dialect.reacquire(ctx, s.conn, a)
 	s.returned = response.current

@@ -6,6 +6,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/drivers/state"
+	"github.com/pawl-lock/pawl/sqllock/internal/statejson"
 )
 
 // Whatever somebody writes into the row of a name is a record that can be worked with, or an error.
@@ -40,7 +41,7 @@ func FuzzRow(f *testing.F) {
 			for _, h := range shown.Holds {
 				_ = h.Kind.String()
 			}
-			if encode(r.Contents) == "" {
+			if statejson.Encode(r.Contents) == "" {
 				t.Error("a record that cannot be written")
 			}
 		}

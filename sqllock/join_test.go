@@ -14,6 +14,7 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/drivers/state"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
+	"github.com/pawl-lock/pawl/sqllock/internal/statejson"
 )
 
 func testJoin(t *testing.T, db database) {
@@ -177,7 +178,7 @@ func (j *joiner) raisedTokenDoesNotPreventIt() {
 // The row still has the waiter, whose grace period ended long ago. The statement would refuse its ID each time.
 func (j *joiner) lateWaiterJoinsAgain() {
 	late := state.Waiter{ID: j.request.ID, Process: j.other.process, Kind: driver.Exclusive, Permits: 1, Grace: 1, At: 1}
-	text := encode(state.Contents{Queue: slices.Insert(j.row(j.name).Queue, 0, late)})
+	text := statejson.Encode(state.Contents{Queue: slices.Insert(j.row(j.name).Queue, 0, late)})
 	update := "UPDATE pawl_lock SET rev = 1, until = 0, changed = 1, state = '" + text + "'" + j.where(j.name)
 	if _, err := j.other.db.Exec(update); err != nil {
 		j.t.Fatal(err)

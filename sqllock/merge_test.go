@@ -15,6 +15,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
+	"github.com/pawl-lock/pawl/sqllock/internal/statejson"
 )
 
 func testMerged(t *testing.T, db database) {
@@ -191,7 +192,7 @@ func (m *merger) oneStatementServesAll() {
 			if r.Token <= before[i].Token || got.Last != r.Token || got.Find(r.Hold) == nil {
 				m.t.Fatalf("VIOLATION: token %d after %d, and the row is %+v", r.Token, before[i].Token, got)
 			}
-			if encode(got.Contents) != encode(cached.Contents) || got.rev != cached.rev || got.Kind != cached.Kind {
+			if statejson.Encode(got.Contents) != statejson.Encode(cached.Contents) || got.rev != cached.rev || got.Kind != cached.Kind {
 				m.t.Errorf("the row is %+v, and cached as %+v", got, cached)
 			}
 		}

@@ -4,21 +4,16 @@ import (
 	"context"
 	"crypto/sha256"
 	"database/sql"
-	"encoding/json"
 	"fmt"
-	"strconv"
-	"strings"
 	"time"
-	"unicode/utf16"
-	"unicode/utf8"
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/drivers/state"
+	"github.com/pawl-lock/pawl/sqllock/internal/statejson"
 )
 
-// This file reads rows into records, and encodes records for a write. The encoding is a stored format, which other
-// versions of pawl read.
+// This file reads rows into records. The key of a row is a stored format, and so is its column state: see package statejson.
 
 // record is the row of a name.
 type record struct {
@@ -54,60 +49,12 @@ func (r *record) clone() *record {
 		Record: state.Record{Name: r.Name, Kind: r.Kind, Limit: r.Limit, Last: r.Last, Contents: r.Contents.Clone()}}
 }
 
-// encode returns the column state: JSON in ASCII, so that the database's character set does not matter.
-func encode(c state.Contents) string {
-	if len(c.Holds) == 0 && len(c.Queue) == 0 {
-		return "{}"
-	}
-	return toASCII(marshal(c))
-}
-
-// encodeHead returns the beginning of the column state, up to the first hold's token. It is much cheaper than [encode].
-func encodeHead(kind driver.Kind, id string) []byte {
-	out := make([]byte, 0, len(id)+80) // There is room for two tokens more.
-	out = append(out, `{"holds":[{"kind":`...)
-	out = strconv.AppendInt(out, int64(kind), 10)
-	out = append(out, `,"id":`...)
-	if strings.ContainsFunc(id, mayBeEscaped) {
-		out = append(out, toASCII(marshal(id))...)
-	} else {
-		out = append(append(append(out, '"'), id...), '"')
-	}
-	return append(out, `,"token":`...)
-}
-
-// idField returns the field of the column state that has the ID of a hold or a waiter. No string in the JSON can contain
-// it, because its quotes would be escaped.
-func idField(id string) string { return `"id":` + toASCII(marshal(id)) }
-
-func mayBeEscaped(r rune) bool {
-	return r < ' ' || r > '~' || r == '"' || r == '\\' || r == '<' || r == '>' || r == '&'
-}
-
-// toASCII escapes the other characters of a JSON text.
-func toASCII(text string) string {
-	if !strings.ContainsFunc(text, func(r rune) bool { return r >= utf8.RuneSelf }) {
-		return text
-	}
-	var out strings.Builder
-	for _, unit := range utf16.Encode([]rune(text)) {
-		if unit < utf8.RuneSelf {
-			out.WriteByte(byte(unit))
-		} else {
-			fmt.Fprintf(&out, `\u%04x`, unit)
-		}
-	}
-	return out.String()
-}
-
 // decode parses the column state.
 func (r *record) decode(text string) error {
-	if contents, ok := parseUsual(text); ok {
-		r.Contents = contents
-	} else if err := json.Unmarshal([]byte(text), &r.Contents); err != nil {
+	if err := statejson.Decode(text, &r.Contents); err != nil {
 		return r.unreadable(err.Error())
 	}
-	r.reservation = reservationIn(text)
+	r.reservation = serverTime(statejson.ReservationIn(text))
 	r.rememberQueue(text)
 	r.startGraceAfterRelease()
 	return nil

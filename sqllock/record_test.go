@@ -6,6 +6,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/drivers/state"
+	"github.com/pawl-lock/pawl/sqllock/internal/statejson"
 )
 
 // A waiter that joins after the heartbeats were read is not removed with the dead ones.
@@ -21,7 +22,7 @@ func TestUnknownProcessIsAlive(t *testing.T) {
 	}
 }
 
-// Statements put the column state together from parts, and compare parts of it. Those must be what encode writes.
+// Statements put the column state together from parts, and compare parts of it. Those must be what Encode writes.
 func TestPartsOfTheStateAgreeWithItsEncoding(t *testing.T) {
 	texts := []string{"", "a:1", "é\u2028😀", "\xff", `,"token":1,"permits":2,"until":3,"since":4`}
 	for c := range rune(128) {
@@ -34,10 +35,10 @@ func TestPartsOfTheStateAgreeWithItsEncoding(t *testing.T) {
 		r.Holds = []state.Hold{h}
 		head, middle, tail := acquisition{record: &r}.cutState()
 		joined := strings.Join([]string{head, `11,"top":22`, middle, `33,"since":44`, tail}, "")
-		if want := encode(r.Contents); joined != want {
+		if want := statejson.Encode(r.Contents); joined != want {
 			t.Errorf("the parts make %s, want %s", joined, want)
 		}
-		if got := string(encodeHead(h.Kind, h.ID)); got != head {
+		if got := string(statejson.EncodeHead(h.Kind, h.ID)); got != head {
 			t.Errorf("the head is %s, want %s", got, head)
 		}
 	}

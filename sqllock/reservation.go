@@ -2,8 +2,6 @@ package sqllock
 
 import (
 	"context"
-	"strconv"
-	"strings"
 
 	"github.com/pawl-lock/pawl/driver"
 )
@@ -18,30 +16,6 @@ import (
 //
 // The statements that need no revision compare the beginning of the column, so they refuse such a row. Only an [extension]
 // does not. Exclusion never depends on a reservation: the write that follows is an ordinary compare-and-swap.
-
-const reservationStart = `{"reservation":`
-
-// reservationIn returns the end of the reservation in the column state, or 0. Any other value of that field is ignored.
-func reservationIn(text string) serverTime {
-	var end int64
-	p := parser{rest: text}
-	if p.skip("{") {
-		parseNumber(&p, "reservation", &end)
-	}
-	return serverTime(end)
-}
-
-// withReservation adds a reservation to a column state that has none, unless end is 0.
-func withReservation(text string, end serverTime) string {
-	if end == 0 {
-		return text
-	}
-	rest := strings.TrimPrefix(text, "{")
-	if rest != "}" {
-		rest = "," + rest
-	}
-	return reservationStart + strconv.FormatInt(int64(end), 10) + rest
-}
 
 // isResult reports whether the row is a stored result. Statements know those by the beginning of the column state.
 func (r *record) isResult() bool {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
+	"github.com/pawl-lock/pawl/sqllock/internal/statejson"
 )
 
 func testReservation(t *testing.T, db database) {
@@ -125,7 +126,7 @@ func (r *reserver) stored() (text string) {
 
 func (r *reserver) wantNoReservation() {
 	r.t.Helper()
-	if text := r.stored(); strings.Contains(text, reservationStart) {
+	if text := r.stored(); strings.Contains(text, statejson.ReservationStart) {
 		r.t.Errorf("the reservation has stayed: %s", text)
 	}
 }
@@ -165,7 +166,7 @@ func (r *reserver) besideNearerWriter(beforeReserving func()) context.Context {
 			beforeReserving()
 			return nil
 		}
-		if strings.HasPrefix(r.stored(), reservationStart) {
+		if strings.HasPrefix(r.stored(), statejson.ReservationStart) {
 			return nil
 		}
 		open, err = r.direct.Begin()
@@ -180,7 +181,7 @@ func (r *reserver) besideNearerWriter(beforeReserving func()) context.Context {
 }
 
 func (s statement) reserves() bool {
-	return strings.Contains(strings.ToLower(s.text), `concat('`+reservationStart)
+	return strings.Contains(strings.ToLower(s.text), `concat('`+statejson.ReservationStart)
 }
 
 func (s statement) insertsOnMySQL() bool { return strings.Contains(s.text, "ON DUPLICATE KEY") }
@@ -196,7 +197,7 @@ func (r *reserver) wins(request func(context.Context) error) {
 func (r *reserver) waits(request func(context.Context) error) {
 	before := r.stored()
 	end := r.reserve(minReservation)
-	if got, want := r.stored(), withReservation(before, end); end == 0 || got != want {
+	if got, want := r.stored(), statejson.WithReservation(before, int64(end)); end == 0 || got != want {
 		r.t.Fatalf("the reserved row is %s, want %s", got, want)
 	}
 	r.check(request(r.t.Context()))
@@ -233,7 +234,7 @@ func (r *reserver) afterTheLatencyHasRisen() {
 	writes := 0
 	ctx := intercept(r.t.Context(), func(s statement) error {
 		time.Sleep(latency)
-		if strings.HasPrefix(r.stored(), reservationStart) {
+		if strings.HasPrefix(r.stored(), statejson.ReservationStart) {
 			return nil
 		}
 		if s.writes() {
@@ -296,7 +297,7 @@ func (r *reserver) damagedOnesAreRemoved() {
 	for _, value := range []string{`"soon"`, "-1", "99999999999999999999999", fmt.Sprint(time.Now().Add(time.Hour).UnixMicro())} {
 		r.name = rand.Text()
 		r.holdBeforeWaiters(r.fair(), longQueue)
-		_, err := r.direct.Exec("UPDATE pawl_lock SET rev = rev + 7, state = CONCAT('" + reservationStart + value +
+		_, err := r.direct.Exec("UPDATE pawl_lock SET rev = rev + 7, state = CONCAT('" + statejson.ReservationStart + value +
 			",', SUBSTRING(state, 2))" + r.where())
 		r.check(err)
 		before := r.stored()

@@ -11,6 +11,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/drivers/state"
+	"github.com/pawl-lock/pawl/sqllock/internal/statejson"
 )
 
 // These tests need no server. reservation_server_test.go has those of the statements.
@@ -202,20 +203,27 @@ func TestWhoWritesAReservedRow(t *testing.T) {
 	}
 }
 
+func usualContents() state.Contents {
+	hold := state.Hold{Kind: driver.Fair, ID: "a:1", Token: 2, Top: 3, Permits: 4, Until: 5, Since: 6, Kept: 7,
+		Process: "p", Holder: driver.Holder{Label: "l", Host: "h", Note: "{n},[]", PID: 8}}
+	waiter := state.Waiter{ID: "b:1", Process: "q", Kind: driver.Exclusive, Permits: 9, Grace: 10, At: 11}
+	return state.Contents{Holds: []state.Hold{hold, {}}, Queue: []state.Waiter{waiter, {}}}
+}
+
 func TestReservationIsALeadingFieldThatChangesNoContents(t *testing.T) {
 	const end = 1798761600000000
-	if got, want := withReservation("{}", end), `{"reservation":1798761600000000}`; got != want { // as in test/compat
+	if got, want := statejson.WithReservation("{}", end), `{"reservation":1798761600000000}`; got != want { // as in test/compat
 		t.Errorf("the stored format is %s, want %s", got, want)
 	}
 	all := usualContents()
 	escaped := state.Contents{Holds: []state.Hold{{ID: `"reservation":1,é`, Value: []byte("v")}}}
 	for _, want := range []state.Contents{all, {Holds: all.Holds}, {Queue: all.Queue}, {}, escaped} {
-		text := withReservation(encode(want), end)
+		text := statejson.WithReservation(statejson.Encode(want), end)
 		var r record
 		if err := r.decode(text); err != nil || r.reservation != end || !reflect.DeepEqual(r.Contents, want) {
 			t.Errorf("%s is read as %+v, %v", text, r, err)
 		}
-		if !json.Valid([]byte(text)) || reservationIn(encode(want)) != 0 || cacheable(&r) {
+		if !json.Valid([]byte(text)) || statejson.ReservationIn(statejson.Encode(want)) != 0 || cacheable(&r) {
 			t.Errorf("%s is no JSON, has a reservation by itself, or is cached", text)
 		}
 	}
@@ -226,14 +234,14 @@ func TestDamagedReservationBlocksNobody(t *testing.T) {
 	for _, value := range []any{`"soon"`, "null", "[1]", -1, 0, 1.5, int64(math.MaxInt64), "99999999999999999999999"} {
 		synctest.Test(t, func(t *testing.T) {
 			var r reader
-			err := r.row.decode(fmt.Sprint(reservationStart, value, ",", hold))
+			err := r.row.decode(fmt.Sprint(statejson.ReservationStart, value, ",", hold))
 			r.read()
 			if err != nil || len(r.row.Holds) != 1 || r.reservedByOther() {
 				t.Errorf("%v: the row is %+v, %v; the request waits: %v", value, r.row.Contents, err, r.reservedByOther())
 			}
 		})
 	}
-	for _, text := range []string{reservationStart + "}", reservationStart + "1,}", reservationStart + "1" + hold} {
+	for _, text := range []string{statejson.ReservationStart + "}", statejson.ReservationStart + "1,}", statejson.ReservationStart + "1" + hold} {
 		if new(record).decode(text) == nil {
 			t.Errorf("VIOLATION: %s is no JSON, and is accepted", text)
 		}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/sqllock/internal/statejson"
 )
 
 // This file releases a row's only hold with a small statement, which the releases of several names can share.
@@ -73,7 +74,7 @@ func (d *Driver) allowMergedRelease(r *request, h driver.Hold, end driver.End) {
 func (m mysql) releaseSoleHolds(ctx context.Context, c *conn, writes []*write) {
 	expected, lasts := make([][]byte, len(writes)), make([]int64, len(writes))
 	for i, w := range writes {
-		text := encodeHead(w.sole.Kind, w.sole.ID)
+		text := statejson.EncodeHead(w.sole.Kind, w.sole.ID)
 		text = append(strconv.AppendInt(text, w.sole.Token, 10), ' ')
 		expected[i] = strconv.AppendInt(text, w.sole.Top, 10)
 		lasts[i] = w.Last

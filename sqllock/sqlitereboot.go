@@ -6,6 +6,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/drivers/state"
+	"github.com/pawl-lock/pawl/sqllock/internal/statejson"
 )
 
 // This file adapts a SQLite database to a reboot, after which the clock of its rows starts again. It removes the holds
@@ -64,7 +65,7 @@ func (tx *sqliteTx) convertPage(ctx context.Context, statement string, from []by
 	}
 	for _, r := range page.order {
 		if r.err == nil {
-			tx.put(ctx, r, encode(r.Contents))
+			tx.put(ctx, r, statejson.Encode(r.Contents))
 		}
 	}
 	if len(page.order) == listPage {

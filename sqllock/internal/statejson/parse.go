@@ -1,4 +1,4 @@
-package sqllock
+package statejson
 
 import (
 	"strconv"
@@ -10,12 +10,12 @@ import (
 // This file parses the usual form of the column state without reflection. With encoding/json that took a third of the
 // processor time of a client that waits in a long queue.
 
-// parseUsual parses a text as [encode] writes it, if it has no value and no escaped character. For any other text it
+// parseUsual parses a text as [Encode] writes it, if it has no value and no escaped character. For any other text it
 // returns false, and encoding/json must parse it.
 func parseUsual(text string) (c state.Contents, ok bool) {
 	p := parser{rest: text}
 	p.object(func() {
-		parseNumber(&p, "reservation", new(int64)) // See [reservationIn].
+		parseNumber(&p, "reservation", new(int64)) // See [ReservationIn].
 		p.list("holds", func() { c.Holds = append(c.Holds, p.hold()) })
 		p.list("line", func() {
 			if c.Queue == nil {

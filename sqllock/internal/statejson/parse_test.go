@@ -1,4 +1,4 @@
-package sqllock
+package statejson
 
 import (
 	"encoding/json"
@@ -19,8 +19,8 @@ func usualContents() state.Contents {
 func TestUsualStateNeedsNoReflection(t *testing.T) {
 	all := usualContents()
 	for _, want := range []state.Contents{all, {Holds: all.Holds}, {Queue: all.Queue}, {}} {
-		if got, ok := parseUsual(encode(want)); !ok || !reflect.DeepEqual(got, want) {
-			t.Errorf("%s is parsed as %+v, %v", encode(want), got, ok)
+		if got, ok := parseUsual(Encode(want)); !ok || !reflect.DeepEqual(got, want) {
+			t.Errorf("%s is parsed as %+v, %v", Encode(want), got, ok)
 		}
 	}
 }
@@ -37,7 +37,7 @@ func wantSameAsJSON(t *testing.T, text string) {
 }
 
 func TestDamagedStateIsParsedAsJSONOrNotAtAll(t *testing.T) {
-	text := withReservation(encode(usualContents()), 12)
+	text := WithReservation(Encode(usualContents()), 12)
 	for i := range len(text) {
 		wantSameAsJSON(t, text[:i])
 		wantSameAsJSON(t, text[:i]+text[i+1:])
@@ -49,7 +49,7 @@ func TestDamagedStateIsParsedAsJSONOrNotAtAll(t *testing.T) {
 }
 
 func FuzzParseUsual(f *testing.F) {
-	f.Add(encode(usualContents()))
+	f.Add(Encode(usualContents()))
 	f.Add(`{"holds":[],"line":[{"at":9223372036854775808}]}`)
 	f.Add(`{"holds":[{"kind":256,"value":"AA=="}],"later":[{}]}`)
 	f.Fuzz(wantSameAsJSON)
