@@ -61,7 +61,7 @@ func (s *step) tryFastAcquire(ctx context.Context) {
 // wasJustInUse reports whether the cache has a row that was written a moment ago.
 func (d *Driver) wasJustInUse(name string) bool {
 	row := d.cache.peek(name)
-	now, _ := d.clock.estimate()
+	now, _ := d.clock.Estimate()
 	return row != nil && row.isActive(now)
 }
 
@@ -80,7 +80,7 @@ func (s *step) acquisition(r *request) (a acquisition, ok bool) {
 
 // deadline returns the server's time until which a statement that checks no revision may take effect.
 func (d *Driver) deadline() int64 {
-	estimate, drift := d.clock.estimate()
+	estimate, drift := d.clock.Estimate()
 	return estimate + (statementTimeout + 2*drift).Microseconds()
 }
 
@@ -91,7 +91,7 @@ func (s *step) afterFastPath(r *request, a acquisition, now int64) {
 		granted := s.grantAt(now, r)
 		granted.rev = a.rev
 		granted.changedAt = now
-		s.driver.clock.observe(now)
+		s.driver.clock.Observe(now)
 		s.driver.cache.putWritten(granted)
 		s.driver.cleanup.startIfDue(r.name)
 	case unknown:

@@ -70,7 +70,7 @@ func (h *heartbeat) ensure(ctx context.Context, c *conn) error {
 
 func (h *heartbeat) send(ctx context.Context, c *conn) error {
 	now, ttl := time.Now(), h.ttl()
-	lifetime := ttl + 4*h.driver.clock.roundTrip()
+	lifetime := ttl + 4*h.driver.clock.RoundTrip()
 	n, err := rowsAffected(c.exec(ctx, "heartbeat", h.driver.process, lifetime.Microseconds()))
 	if err == nil && n == 0 {
 		err = c.requirePrimary(ctx)

@@ -33,7 +33,7 @@ func (c *conn) choosePrepared() bool {
 		return false
 	}
 	if !c.driver.pooler.Load() {
-		return c.driver.clock.roundTrip() <= maxPreparedRoundTrip
+		return c.driver.clock.RoundTrip() <= maxPreparedRoundTrip
 	}
 	history := dbconn.HistoryOf(c.sql)
 	if history == nil || history.Unprepared.Load() {

@@ -183,7 +183,7 @@ func (c *conn) accept(s *snapshot) error {
 		return err
 	}
 	if d := c.driver; !s.readOnly && !d.product.embedded {
-		d.clock.observe(s.Now)
+		d.clock.Observe(s.Now)
 		d.cache.putRead(s)
 	}
 	return nil

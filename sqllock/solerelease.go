@@ -59,7 +59,7 @@ func (d *Driver) allowMergedRelease(r *request, h driver.Hold, end driver.End) {
 		return
 	}
 	hold := &row.Holds[0]
-	now, _ := d.clock.estimate()
+	now, _ := d.clock.Estimate()
 	ours := hold.Process == "" || hold.Process == d.process
 	if ours && hold.Until > now+minMergedLifetime.Microseconds() {
 		r.mergeKey.statement = mergedRelease

@@ -40,7 +40,7 @@ func (m *stallMeter) measure(waited time.Duration) stall {
 	connectedAt := driver.Instant(d.connectedAt.Load())
 	ofDriver := min(waited, driver.Now().Sub(connectedAt))
 	if hasRoom || d.opener.Connecting() { // A new connection takes several round trips.
-		ofDriver -= 8 * d.clock.roundTrip()
+		ofDriver -= 8 * d.clock.RoundTrip()
 	}
 	return stall{ofDriver: ofDriver, ofPool: min(ofDriver, waited-m.waitedUntilProgress)}
 }

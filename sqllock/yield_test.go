@@ -67,7 +67,7 @@ func TestHolderIsStarvedOnlyWhileTheDriverGetsNoConnection(t *testing.T) {
 	for ttl, after := range map[time.Duration]time.Duration{time.Minute: time.Second, 3 * time.Second: 300 * time.Millisecond} {
 		synctest.Test(t, func(t *testing.T) {
 			d, _ := onPoolOfThree(t, 0)
-			d.clock.observeRoundTrip(roundTrip)
+			d.clock.ObserveRoundTrip(roundTrip)
 			d.server.Store(new(server))
 			c, err := d.connect(t.Context())
 			if err != nil {
