@@ -7,6 +7,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/drivers/state"
+	"github.com/pawl-lock/pawl/sqllock/internal/periodic"
 )
 
 // This file tells live waiters from those of a process that has died, which would block the queue. It writes this
@@ -20,7 +21,7 @@ const minHeartbeatTTL, maxHeartbeatTTL = 2 * time.Second, 10 * time.Second
 // heartbeat has expired are removed by the others.
 type heartbeat struct {
 	driver *Driver
-	worker worker
+	worker periodic.Worker
 
 	mu      sync.Mutex
 	sent    time.Time

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/sqllock/internal/periodic"
 )
 
 // This file watches the holds of this driver between their renewals, as poller.go watches its waiters.
@@ -19,7 +20,7 @@ const longHold = 50 * time.Millisecond
 // It runs only if the server can notify.
 type holdMonitor struct {
 	driver *Driver
-	worker worker
+	worker periodic.Worker
 	stale  atomic.Bool // notifications may have been missed
 
 	// Used only by the worker.
@@ -32,7 +33,7 @@ func (m *holdMonitor) exit() { m.driver.listener.release(&m.listening) }
 // recheck reads the rows of all holds, for what happened while the listener was not live.
 func (m *holdMonitor) recheck() {
 	m.stale.Store(true)
-	m.worker.runWithin(0)
+	m.worker.RunWithin(0)
 }
 
 func (m *holdMonitor) round() time.Duration {
@@ -55,7 +56,7 @@ func (m *holdMonitor) round() time.Duration {
 			next = min(next, young)
 		default:
 			long = true
-			next = min(next, left, workerLinger)
+			next = min(next, left, periodic.Linger)
 		}
 	}
 	all.mu.Unlock()

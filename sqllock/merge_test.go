@@ -38,8 +38,8 @@ func testMerged(t *testing.T, db database) {
 		t.Run(c.name, func(t *testing.T) {
 			m := &merger{t: t, db: db, d: db.intercepted(t, 0), other: other}
 			m.d.life.Context = intercept(m.d.life.Context, m.beforeStatement)
-			m.d.cleanup.runner.Postpone(never)    // It would send statements of its own.
-			m.d.holdMonitor.worker.running = true // No listener starts, so the cache stays as it is.
+			m.d.cleanup.runner.Postpone(never) // It would send statements of its own.
+			disable(&m.d.holdMonitor.worker)   // No listener starts, so the cache stays as it is.
 			c.run(m)
 		})
 	}

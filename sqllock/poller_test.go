@@ -10,7 +10,9 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/drivers/state"
+	"github.com/pawl-lock/pawl/sqllock/internal/periodic"
 )
 
 // The polls are counted in fake time, on a model of the server. The bounds hold for any jitter.
@@ -66,7 +68,7 @@ func (h *heldRows) pollsWithin(kind Dialect, length time.Duration) []time.Durati
 	d := New(db, kind, nil)
 	d.server.Store(&server{dialect: h})
 	d.product.notifies = false
-	d.heartbeat.worker.running = true // Heartbeats are neither written nor read.
+	disable(&d.heartbeat.worker) // Heartbeats are neither written nor read.
 	h.start = time.Now()
 	d.poller.heartbeatsAt = h.start.Add(length)
 	for i := range h.names {
@@ -107,3 +109,9 @@ type unusedConn struct{ sqldriver.Conn }
 func (c unusedConn) Connect(context.Context) (sqldriver.Conn, error) { return c, nil }
 func (unusedConn) Driver() sqldriver.Driver                          { return nil }
 func (unusedConn) Close() error                                      { return nil }
+
+// disable keeps a worker from starting.
+func disable(w *periodic.Worker) {
+	w.Life = driverkit.NewLifetime(context.Background())
+	w.Life.End()
+}

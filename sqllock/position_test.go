@@ -49,8 +49,8 @@ func TestWaiterForASharedLockDoesNotPause(t *testing.T) {
 func TestPollForAMissedChangeIncludesATryInFlight(t *testing.T) {
 	d := New(unconnected(t), PostgreSQL, nil)
 	defer d.Close()
-	d.poller.worker.running = true // No round starts.
-	d.heartbeat.worker.running = true
+	disable(&d.poller.worker) // No round starts.
+	disable(&d.heartbeat.worker)
 	request := waiting("x")
 	s := d.newSubscriber(&request)
 	d.subscribers.addWaiter(s)

@@ -166,7 +166,7 @@ func (d *Driver) waiterQueued(s *subscriber, position queuePosition) {
 	s.queued = d.subscribers.waiters[s.id] == s
 	d.subscribers.mu.Unlock()
 	d.poller.add(s)
-	d.heartbeat.worker.runWithin(0)
+	d.heartbeat.worker.RunWithin(0)
 }
 
 // granted turns a waiter into a hold.
@@ -180,7 +180,7 @@ func (d *Driver) granted(s *subscriber, g driver.Grant) {
 	}
 	d.subscribers.mu.Unlock()
 	if d.product.notifies {
-		d.holdMonitor.worker.runWithin(longHold)
+		d.holdMonitor.worker.RunWithin(longHold)
 	}
 }
 
