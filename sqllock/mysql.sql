@@ -9,7 +9,7 @@
 -- Times are microseconds since 1970 on the server's clock, whatever the session's time zone. Arguments are written into
 -- the text as numbers and hexadecimal literals. So each statement is one round trip with any pool settings, and no SQL
 -- mode, character set or collation changes the meaning of a value. That includes the empty text, whose usual literal is
--- NULL in one mode of MariaDB. mysqlbind.go has the exception for results.
+-- NULL in one mode of MariaDB. mysql_bind.go has the exception for results.
 
 -- name: now
 -- It has one value throughout a statement.
@@ -137,7 +137,7 @@ until = 0, changed = {now},
 	state = IF(LOCATE('"line":[', state), CONCAT('{', SUBSTRING(state, LOCATE('"line":[', state))), '{}')
 
 -- name: sole_hold
--- The kind, ID and token of a row's first hold, and the row's last token. See solerelease.go.
+-- The kind, ID and token of a row's first hold, and the row's last token. See shortcut_solerelease.go.
 CONCAT(SUBSTRING_INDEX(state, ',"top":', 1), ' ', last)
 
 -- name: release_one
@@ -184,12 +184,12 @@ WHERE {selected} AND kind = $5 AND last < $6 AND {now} <= $6 AND LOCATE($4, stat
 
 -- name: extend
 -- Renews holds in the row $1 and gives it the revision $2, if they are unchanged and the first has not expired at $3. The
--- last one then expires at $4. See conflict.go.
+-- last one then expires at $4. See shortcut_conflict.go.
 {update} {unlocked} SET rev = $2, until = GREATEST(until, $4), changed = {now}, state = {extended}
 WHERE {selected} AND {now} < $3 AND {unchanged} AND {writable};
 
 -- name: extend_waiting
--- The same, but it waits for a locked row. See rowwait.go.
+-- The same, but it waits for a locked row. See busy_rowwait.go.
 {update_waiting} {lock} SET rev = $2, until = GREATEST(until, $4), changed = {now}, state = {extended}
 WHERE k = $1 AND {now} < $3 AND {unchanged} AND {writable};
 
@@ -225,7 +225,7 @@ SELECT k FROM {lock} WHERE k >= $1 AND k < $2 ORDER BY k LIMIT 1 OFFSET $3;
 
 -- name: reserve
 -- Reserves the row $1 for the time $3 and gives it the revision $2, unless it has a reservation or a result. It waits for a
--- locked row. LAST_INSERT_ID reports the end of the reservation. See reservation.go.
+-- locked row. LAST_INSERT_ID reports the end of the reservation. See busy_reservation.go.
 {update_waiting} {lock} SET rev = $2,
 	state = CONCAT('{"reservation":', LAST_INSERT_ID({now} + $3), IF(state = '{}', '}', CONCAT(',', SUBSTRING(state, 2))))
 WHERE k = $1 AND (state = '{}' OR LEFT(state, 2) = '{"') AND {unreserved} AND NOT {is_result} AND {writable};

@@ -165,7 +165,7 @@ WHERE k = (
 -- name: swap_one
 -- Writes the row $1 if the clock is between $10 and $11, and either its revision is $2 or it begins with its base ($12
 -- to $14). $15 is synchronous_commit for this transaction, or ''. With the write it sends the
--- notifications $16. It returns nothing if it has written, and otherwise the current row. See conflict.go for the base.
+-- notifications $16. It returns nothing if it has written, and otherwise the current row. See shortcut_conflict.go for the base.
 WITH w AS (
 	UPDATE {lock} SET kind = $4::bigint, lim = $5::bigint, last = $6::bigint, until = $7::bigint, changed = $8::bigint,
 		rev = $3::bigint + (rev <> $2::bigint)::int,
@@ -230,7 +230,7 @@ SELECT {fields}, l.state, COALESCE(l.rev = $2::bigint, FALSE)::int FROM {header}
 
 -- name: extend
 -- Renews holds in the row $1 and gives it the revision $2, if they are unchanged and the first has not expired at $3. The
--- last one then expires at $4. See conflict.go.
+-- last one then expires at $4. See shortcut_conflict.go.
 UPDATE {lock} SET rev = $2::bigint, until = GREATEST(until, $4::bigint), changed = {now}, state = {extended}
 WHERE k = (
 	SELECT k FROM {lock} WHERE k = $1::bytea AND {now} < $3::bigint AND {unchanged} AND {same_tables} AND {durable}
@@ -246,7 +246,7 @@ k = $1::bytea AND {same_tables} AND set_config('lock_timeout', '250ms', true) <>
 )
 
 -- name: extend_waiting
--- The same as extend, but it waits for a locked row. See rowwait.go.
+-- The same as extend, but it waits for a locked row. See busy_rowwait.go.
 UPDATE {lock} SET rev = $2::bigint, until = GREATEST(until, $4::bigint), changed = {now}, state = {extended}
 WHERE {awaited} AND {now} < $3::bigint AND {unchanged} AND {durable};
 
@@ -268,7 +268,7 @@ SELECT k FROM {lock} WHERE k >= $1::bytea AND k < $2::bytea ORDER BY k LIMIT 1 O
 
 -- name: reserve
 -- Reserves the row $1 for the time $3 and gives it the revision $2, unless it has a reservation or a result. It waits for a
--- locked row, and not for the disk. It returns the row and whether it has written it. See reservation.go.
+-- locked row, and not for the disk. It returns the row and whether it has written it. See busy_reservation.go.
 WITH w AS (
 	UPDATE {lock} SET rev = $2::bigint,
 		state = concat('{"reservation":', {now} + $3::bigint, CASE WHEN state <> '{}' THEN ',' END, substr(state, 2))

@@ -14,7 +14,7 @@ import (
 //   - A request waits only after it has seen others write the row, and does not wait again until it sees that anew.
 //   - Its batch has no other name.
 //   - Such batches use at most half of the connections, and are interrupted if a renewal gets none.
-//   - On MySQL it takes a slot for its name, and none of those that are kept for renewals and releases: see admit.go.
+//   - On MySQL it takes a slot for its name, and none of those that are kept for renewals and releases: see mysql_admit.go.
 
 // wantsRowWait reports whether the next attempt at a request should begin with a statement that waits for its row.
 func (r *request) wantsRowWait() bool {

@@ -24,7 +24,7 @@ const (
 // if each could have a connection of its own. None of them waits for a response to do so.
 //
 // Only requests that need one statement, alone or together, and that never wait for a locked row have a key: see
-// fastpath.go and solerelease.go. The zero value merges with nothing.
+// shortcut_fastpath.go and shortcut_solerelease.go. The zero value merges with nothing.
 type mergeKey struct {
 	statement mergedStatement
 

@@ -3,7 +3,7 @@ package sqllock
 import "time"
 
 // This file decides when a request reserves its row, and for how long it waits for the reservation of another. It does no
-// I/O. reservation.go says what a reservation is.
+// I/O. busy_reservation.go says what a reservation is.
 
 const (
 	// A request reserves its row after it has read maxVersions versions of it. That number is high, because among equally

@@ -10,7 +10,7 @@ import (
 	"github.com/pawl-lock/pawl/sqllock/internal/periodic"
 )
 
-// This file watches the holds of this driver between their renewals, as poller.go watches its waiters.
+// This file watches the holds of this driver between their renewals, as wait_poller.go watches its waiters.
 
 // longHold is the age from which a hold is worth a listening connection.
 const longHold = 50 * time.Millisecond

@@ -21,7 +21,7 @@ import (
 )
 
 // This file receives PostgreSQL's notifications. It reserves a connection while anybody needs them, checks that they
-// arrive, and reconnects. message.go has their format, and yield.go decides when a call needs that connection.
+// arrive, and reconnects. wait_message.go has their format, and wait_yield.go decides when a call needs that connection.
 
 const (
 	listenRetry            = time.Second // after a lost connection

@@ -14,7 +14,7 @@ import (
 	"github.com/pawl-lock/pawl/sqllock/internal/statejson"
 )
 
-// These tests need no server. reservation_server_test.go has those of the statements.
+// These tests need no server. busy_reservation_server_test.go has those of the statements.
 
 const testRoundTrip = 20 * time.Millisecond
 

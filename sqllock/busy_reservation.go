@@ -9,7 +9,7 @@ import (
 // This file ends a series of conflicts. A compare-and-swap succeeds only if nobody writes the row for a whole round trip,
 // and processes that are nearer to the server may never pause that long. So a request that keeps losing reserves the row:
 // it puts a deadline before the contents, whatever they are. Others then do not write until that has passed, or the
-// request has removed it with its own write. contention.go decides when a request reserves.
+// request has removed it with its own write. busy_contention.go decides when a request reserves.
 //
 //	{"reservation":1798761600000000,"holds":[A]}
 //	{"reservation":1798761600000000}
