@@ -241,7 +241,8 @@ func TestDamagedReservationBlocksNobody(t *testing.T) {
 			}
 		})
 	}
-	for _, text := range []string{statejson.ReservationStart + "}", statejson.ReservationStart + "1,}", statejson.ReservationStart + "1" + hold} {
+	for _, rest := range []string{"}", "1,}", "1" + hold} {
+		text := statejson.ReservationStart + rest
 		if new(record).decode(text) == nil {
 			t.Errorf("VIOLATION: %s is no JSON, and is accepted", text)
 		}

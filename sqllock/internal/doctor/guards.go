@@ -84,7 +84,8 @@ func (db Database) examineGuardTable(ctx context.Context, l *checkup.List, g gua
 	case db.lacksPrivilege(ctx, "UPDATE", db.LockTables[0], "rev"): // The user of an operator.
 		l.Fine(g.check, "the table %s fits; this user, who acquires no locks, lacks %s on it", g.name, list)
 	default:
-		l.Warn(g.check, fmt.Sprintf("if this user's programs use that table, run GRANT %s ON %s TO USER_NAME", list, db.Conn.QuoteTable(g.name)),
+		table := db.Conn.QuoteTable(g.name)
+		l.Warn(g.check, fmt.Sprintf("if this user's programs use that table, run GRANT %s ON %s TO USER_NAME", list, table),
 			"this user lacks %s on the table %s", list, g.name)
 	}
 }
@@ -101,6 +102,7 @@ func (db Database) lacksPrivilege(ctx context.Context, privilege, table, column 
 		"UPDATE": "UPDATE %s SET %s = 0 WHERE FALSE",
 		"DELETE": "DELETE FROM %[1]s WHERE FALSE",
 	}[privilege]
-	err := db.Conn.Query(ctx, "EXPLAIN "+fmt.Sprintf(statement, db.Conn.QuoteTable(table), column), func(*sql.Rows) error { return nil })
+	explain := "EXPLAIN " + fmt.Sprintf(statement, db.Conn.QuoteTable(table), column)
+	err := db.Conn.Query(ctx, explain, func(*sql.Rows) error { return nil })
 	return fault.Of(err).Denied
 }
