@@ -23,6 +23,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/cli"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/cmdkit"
 	"github.com/pawl-lock/pawl/filelock"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/redislock/redistest"
@@ -33,7 +34,7 @@ import (
 func TestMain(m *testing.M) {
 	if filepath.Base(os.Args[0]) != "pawl" {
 		flag.Parse()
-		for _, name := range append(cli.PlatformVariables(), "PAWL_BACKEND") {
+		for _, name := range append(cmdkit.PlatformVariables(), "PAWL_BACKEND") {
 			os.Unsetenv(name)
 		}
 		testkit.IsolateFromClouds()

@@ -11,7 +11,9 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/cmdkit"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/exit"
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/memlock"
@@ -31,9 +33,9 @@ func TestAcquireThatCannotDetach(t *testing.T) {
 	}{
 		{name: "queues again", wait: time.Minute, took: 42 * time.Second},
 		{name: "queues again without -w", took: 42 * time.Second},
-		{name: "waits only for the rest of -w", wait: time.Minute, otherWaiter: true, code: exitConflict, took: time.Minute},
-		{name: "has no time left", wait: 41 * time.Second, code: exitUnavailable, hint: "was released", took: 42 * time.Second},
-		{name: "cannot release", wait: time.Minute, releaseFails: true, code: exitUnavailable,
+		{name: "waits only for the rest of -w", wait: time.Minute, otherWaiter: true, code: exit.Conflict, took: time.Minute},
+		{name: "has no time left", wait: 41 * time.Second, code: exit.Unavailable, hint: "was released", took: 42 * time.Second},
+		{name: "cannot release", wait: time.Minute, releaseFails: true, code: exit.Unavailable,
 			hint: "expires at 2000-01-01T01:00:4", took: 43 * time.Second},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -54,11 +56,11 @@ func TestAcquireThatCannotDetach(t *testing.T) {
 				_, _, err := acquireRequest(c.wait).awaitDetached(locks, nil)
 				took := time.Since(begin)
 
-				f := &failure{}
+				f := &exit.Failure{}
 				errors.As(err, &f)
-				if f.code != c.code || !strings.Contains(f.hint, c.hint) || (took-c.took).Abs() > time.Second {
+				if f.Code != c.code || !strings.Contains(f.Hint, c.hint) || (took-c.took).Abs() > time.Second {
 					t.Errorf("exit %d with %q after %v (%v), want %d with %q after %v",
-						f.code, f.hint, took, err, c.code, c.hint, c.took)
+						f.Code, f.Hint, took, err, c.code, c.hint, c.took)
 				}
 			})
 		})
@@ -129,12 +131,12 @@ func (d *failingDetacher) clientThrough(faulty driver.Driver) *pawl.Client {
 }
 
 func acquireRequest(wait time.Duration) *request {
-	g := &globals{timeout: 10 * time.Second, log: printer{w: console.Output{Raw: io.Discard}}}
-	return &request{g: g, name: "x", detached: true, fair: true, wait: wait, conflict: exitConflict}
+	g := &cmdkit.Globals{Timeout: 10 * time.Second, Log: console.Printer{Out: console.Output{Raw: io.Discard}}}
+	return &request{g: g, name: "x", detached: true, fair: true, wait: wait, conflict: exit.Conflict}
 }
 
 func TestAcquireRepeatsAFailedDetachOnce(t *testing.T) {
-	for failures, want := range map[int]struct{ code, holds int }{1: {exitOK, 1}, 100: {exitUnavailable, 0}} {
+	for failures, want := range map[int]struct{ code, holds int }{1: {exit.OK, 1}, 100: {exit.Unavailable, 0}} {
 		synctest.Test(t, func(t *testing.T) {
 			store := memlock.New()
 			defer store.Close()
@@ -143,11 +145,11 @@ func TestAcquireRepeatsAFailedDetachOnce(t *testing.T) {
 			_, _, err := acquireRequest(0).awaitDetached(locks, nil)
 			locks.Close()
 
-			f := &failure{}
+			f := &exit.Failure{}
 			errors.As(err, &f)
 			record, _ := store.Inspect(t.Context(), "x")
-			if f.code != want.code || len(record.Holds) != want.holds {
-				t.Errorf("%d failures: exit %d with %d holds (%v), want %+v", failures, f.code, len(record.Holds), err, want)
+			if f.Code != want.code || len(record.Holds) != want.holds {
+				t.Errorf("%d failures: exit %d with %d holds (%v), want %+v", failures, f.Code, len(record.Holds), err, want)
 			}
 		})
 	}
@@ -186,10 +188,10 @@ func TestRefusalAfterAFailedDetach(t *testing.T) {
 		refusal func(ownHold string) *driver.HeldError
 		code    int
 	}{
-		"a locked directory": {func(string) *driver.HeldError { return &driver.HeldError{Ahead: -1} }, exitUnavailable},
-		"its own hold":       {heldBy, exitUnavailable},
-		"another holder":     {func(string) *driver.HeldError { return heldBy("other") }, exitConflict},
-		"another waiter":     {func(string) *driver.HeldError { return &driver.HeldError{Ahead: 1} }, exitConflict},
+		"a locked directory": {func(string) *driver.HeldError { return &driver.HeldError{Ahead: -1} }, exit.Unavailable},
+		"its own hold":       {heldBy, exit.Unavailable},
+		"another holder":     {func(string) *driver.HeldError { return heldBy("other") }, exit.Conflict},
+		"another waiter":     {func(string) *driver.HeldError { return &driver.HeldError{Ahead: 1} }, exit.Conflict},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -210,10 +212,10 @@ func TestRefusalAfterAFailedDetach(t *testing.T) {
 
 				_, _, err := acquireRequest(time.Minute).awaitDetached(locks, nil)
 
-				f := &failure{}
+				f := &exit.Failure{}
 				errors.As(err, &f)
-				if f.code != c.code {
-					t.Errorf("exit %d (%v), want %d", f.code, err, c.code)
+				if f.Code != c.code {
+					t.Errorf("exit %d (%v), want %d", f.Code, err, c.code)
 				}
 			})
 		})
@@ -223,9 +225,9 @@ func TestRefusalAfterAFailedDetach(t *testing.T) {
 func TestConflictWithoutAHolderClaimsNone(t *testing.T) {
 	err := acquireRequest(time.Second).notAcquired(&pawl.HeldError{Name: "x"}, time.Second)
 
-	f := &failure{}
+	f := &exit.Failure{}
 	errors.As(err, &f)
-	if f.code != exitConflict || !strings.Contains(f.text, "busy with other callers") {
-		t.Errorf("exit %d: %v", f.code, err)
+	if f.Code != exit.Conflict || !strings.Contains(f.Text, "busy with other callers") {
+		t.Errorf("exit %d: %v", f.Code, err)
 	}
 }

@@ -51,7 +51,7 @@ func misspelledFlag(c *cobra.Command, args []string) string {
 			if advice := flagAdvice(c, typed); advice != "" {
 				return advice
 			}
-		case f.Name == "nonblock" && isNumber(value) && value != "0" && value != "1":
+		case f.Name == "nonblock" && console.IsNumber(value) && value != "0" && value != "1":
 			return fmt.Sprintf("%s takes no number: it means \"do not wait\", as in flock. For a semaphore write "+
 				"--permits %.9s", typed, value)
 		case f.NoOptDefVal == "" && !hasValue:
@@ -96,33 +96,11 @@ func flagAdvice(c *cobra.Command, typed string) string {
 // similarFlag returns a flag of c of whose name typed is a typo, or nil.
 func similarFlag(c *cobra.Command, typed string) (similar *pflag.Flag) {
 	c.Flags().VisitAll(func(f *pflag.Flag) {
-		if !f.Hidden && isTypo(typed, f.Name) {
+		if !f.Hidden && console.IsTypo(typed, f.Name) {
 			similar = f
 		}
 	})
 	return similar
-}
-
-// isTypo reports whether typed is name with one letter added, left out, replaced, or swapped with the next.
-func isTypo(typed, name string) bool {
-	if slices.Contains(transpositions(name), typed) {
-		return true
-	}
-	for typed != "" && name != "" && typed[0] == name[0] {
-		typed, name = typed[1:], name[1:]
-	}
-	rest := func(s string) string { return s[min(len(s), 1):] }
-	return rest(typed) == name || typed == rest(name) || rest(typed) == rest(name)
-}
-
-// transpositions returns the spellings of name with two adjacent letters swapped, which cobra counts as two typos.
-func transpositions(name string) (all []string) {
-	for i := 1; i < len(name); i++ {
-		letters := []byte(name)
-		letters[i-1], letters[i] = letters[i], letters[i-1]
-		all = append(all, string(letters))
-	}
-	return all
 }
 
 // explainWrongOperands replaces the error of c for too few or too many operands with its usual cause. It repeats no

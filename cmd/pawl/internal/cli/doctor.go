@@ -12,13 +12,15 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/backend"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/cmdkit"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/exit"
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/callctx"
 	"github.com/pawl-lock/pawl/internal/drivers/checkup"
 )
 
-func newDoctor(g *globals) *cobra.Command {
+func newDoctor(g *cmdkit.Globals) *cobra.Command {
 	var asJSON, strict, exercises bool
 	ttl := 30 * time.Second
 	c := &cobra.Command{
@@ -38,32 +40,32 @@ Exit code 0: no failure; 1: a warning, with --strict; 2: a failure.`,
 		Example: "  pawl doctor redis://localhost:6379\n  pawl doctor --exercise\n  pawl doctor --strict --json",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			targets, err := g.targets(args)
+			targets, err := g.Targets(args)
 			if err != nil {
 				return err
 			}
 			t := targets[0]
 			if ttl < 6*time.Millisecond {
-				return usage("--ttl must be at least 6ms")
+				return exit.Usagef("--ttl must be at least 6ms")
 			}
-			out := &doctorOutput{w: c.OutOrStdout(), asJSON: asJSON, store: backend.Redact(t.url)}
-			found, examined := g.examine(c.Context(), t, ttl)
+			out := &doctorOutput{w: c.OutOrStdout(), asJSON: asJSON, store: backend.Redact(t.URL)}
+			found, examined := examine(c.Context(), g, t, ttl)
 			out.add(found...)
 			var interruption error
 			switch {
 			case exercises:
-				interruption = g.exercise(c.Context(), examined, out)
+				interruption = runExercise(c.Context(), g, examined, out)
 			case examined.obstacle == "" && !asJSON:
-				g.log.note("this has checked the settings only: add --exercise to try the locks too")
+				g.Log.Note("this has checked the settings only: add --exercise to try the locks too")
 			}
 			if err := cmp.Or(out.finish(), interruption); err != nil {
 				return err
 			}
 			switch worst := out.worst(); {
 			case worst == driver.Failure:
-				return &failure{code: 2}
+				return &exit.Failure{Code: 2}
 			case worst == driver.Warning && strict:
-				return &failure{code: 1}
+				return &exit.Failure{Code: 1}
 			}
 			return nil
 		},
@@ -78,35 +80,35 @@ Exit code 0: no failure; 1: a warning, with --strict; 2: a failure.`,
 
 // examined is what the exercise needs to know about a backend.
 type examined struct {
-	target          // with its password, since a pipe can be read only once
-	store    string // see driver.Named
-	obstacle string // why its locks cannot be tried; empty: they can
+	cmdkit.Target        // with its password, since a pipe can be read only once
+	store         string // see driver.Named
+	obstacle      string // why its locks cannot be tried; empty: they can
 }
 
 // examine checks a backend. It returns at least one finding. Each check has its own timeout, so that a slow one does
 // not hide the others.
-func (g *globals) examine(ctx context.Context, t target, ttl time.Duration) ([]driver.Finding, examined) {
+func examine(ctx context.Context, g *cmdkit.Globals, t cmdkit.Target, ttl time.Duration) ([]driver.Finding, examined) {
 	var l checkup.List
-	e := examined{target: t}
+	e := examined{Target: t}
 	check := func(f func(context.Context)) {
-		ctx, stop := context.WithTimeout(ctx, g.timeout)
+		ctx, stop := context.WithTimeout(ctx, g.Timeout)
 		defer stop()
 		f(ctx)
 	}
 	scan := func(f func(context.Context)) {
-		ctx, stop := g.listing(ctx)
+		ctx, stop := g.Listing(ctx)
 		defer stop()
 		f(ctx)
 	}
-	d, err := g.open(ctx, t, func(ctx context.Context, url, prefix string) (driver.Driver, error) {
-		e.url = url
-		e.shared = true // so that no password is added again
+	d, err := g.Open(ctx, t, func(ctx context.Context, url, prefix string) (driver.Driver, error) {
+		e.URL = url
+		e.Shared = true // so that no password is added again
 		return backend.OpenExisting(ctx, url, prefix)
 	})
 	if backend.Unused(err) {
 		l.Warn("directory", "nothing, if this is the right path: the first pawl run creates it",
 			"%s does not exist", t)
-		scan(func(ctx context.Context) { g.examineMigration(ctx, &l, t) })
+		scan(func(ctx context.Context) { examineMigration(ctx, g, &l, t) })
 		e.obstacle = "the directory does not exist, and doctor creates none: the first pawl run does"
 		return l, e
 	}
@@ -119,28 +121,28 @@ func (g *globals) examine(ctx context.Context, t target, ttl time.Duration) ([]d
 		check(func(ctx context.Context) { probeErr = probe(ctx, inspector) })
 	}
 	if err != nil {
-		l.Fail("connection", backend.ConnectionRemedy(err), "%s", oneLine.Replace(err.Error()))
+		l.Fail("connection", backend.ConnectionRemedy(err), "%s", console.OneLine(err.Error()))
 		e.obstacle = "there is no connection"
 		return l, e
 	}
 	l.Fine("connection", "connected to %s", t)
 	e.store = storeOf(d)
 	check(func(ctx context.Context) {
-		if server := backend.Server(ctx, t.parsed(), d); server != "" {
+		if server := backend.Server(ctx, t.Parsed(), d); server != "" {
 			l.Fine("server", "%s", server)
 		}
 	})
 	if examiner, ok := d.(driver.Examiner); ok {
 		check(func(ctx context.Context) { l = append(l, examiner.Examine(ctx, ttl)...) })
 	} else {
-		check(func(ctx context.Context) { l = append(l, backend.ExamineLayout(ctx, e.url, ttl)...) })
+		check(func(ctx context.Context) { l = append(l, backend.ExamineLayout(ctx, e.URL, ttl)...) })
 	}
 	ctx = callctx.ForWrite(ctx) // The remaining checks are about the primary too.
-	scan(func(ctx context.Context) { g.examineMigration(ctx, &l, t) })
+	scan(func(ctx context.Context) { examineMigration(ctx, g, &l, t) })
 	if inspector != nil && !backend.Unused(probeErr) { // Examine reports missing tables
 		check(func(ctx context.Context) { examineLatency(ctx, &l, inspector, ttl) })
 		if probeErr == nil {
-			scan(func(ctx context.Context) { g.examineLeftovers(ctx, &l, inspector) })
+			scan(func(ctx context.Context) { examineLeftovers(ctx, g, &l, inspector) })
 		}
 	}
 	if backend.Unused(probeErr) {
@@ -197,7 +199,7 @@ func examineLatency(ctx context.Context, l *checkup.List, i driver.Inspector, tt
 const maxScanned = 10_000
 
 // examineLeftovers finds locks that never expire.
-func (g *globals) examineLeftovers(ctx context.Context, l *checkup.List, i driver.Inspector) {
+func examineLeftovers(ctx context.Context, g *cmdkit.Globals, l *checkup.List, i driver.Inspector) {
 	var left []string
 	n := 0
 	for r, err := range i.List(ctx, "") {
@@ -209,8 +211,8 @@ func (g *globals) examineLeftovers(ctx context.Context, l *checkup.List, i drive
 			return
 		}
 		if slices.ContainsFunc(r.Holds, func(h driver.HeldBy) bool { return h.Remaining < 0 }) {
-			g.allowName(r.Name)
-			left = append(left, field(r.Name))
+			g.AllowName(r.Name)
+			left = append(left, console.Field(r.Name))
 		}
 		n++
 		if n == maxScanned {

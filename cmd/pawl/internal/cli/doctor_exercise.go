@@ -12,7 +12,9 @@ import (
 	"golang.org/x/term"
 
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/backend"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/cmdkit"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/exit"
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/callctx"
 	"github.com/pawl-lock/pawl/internal/command/exercise"
@@ -35,19 +37,19 @@ type leftoverJSON struct {
 	TTL  string `json:"ttl"`
 }
 
-// exercise tries the locks of a backend. It returns an error only after a signal.
-func (g *globals) exercise(ctx context.Context, e examined, out *doctorOutput) error {
+// runExercise tries the locks of a backend. It returns an error only after a signal.
+func runExercise(ctx context.Context, g *cmdkit.Globals, e examined, out *doctorOutput) error {
 	ctx, stop := console.Interruptible(ctx)
 	defer stop()
-	g.tryLocks(ctx, e, out)
+	tryLocks(ctx, g, e, out)
 	if code, err := console.Interrupted(ctx); err != nil {
-		return &failure{code: code, text: "doctor: " + err.Error()}
+		return &exit.Failure{Code: code, Text: "doctor: " + err.Error()}
 	}
 	return nil
 }
 
 // tryLocks prints the checks as they end, and then the findings that sum them up.
-func (g *globals) tryLocks(ctx context.Context, e examined, out *doctorOutput) {
+func tryLocks(ctx context.Context, g *cmdkit.Globals, e examined, out *doctorOutput) {
 	var l checkup.List
 	const remedy = "correct that, and run this again"
 	if e.obstacle != "" {
@@ -56,14 +58,16 @@ func (g *globals) tryLocks(ctx context.Context, e examined, out *doctorOutput) {
 		return
 	}
 	host, _ := os.Hostname() // It is only shown.
-	o := exercise.Options{Who: driver.Holder{Label: "pawl doctor", Host: host, PID: os.Getpid()}, Timeout: g.timeout,
-		Skew: skewOf(e.url), Started: g.showStage, Cleaning: func() { g.log.note("releasing the exercise's locks") }}
+	o := exercise.Options{Who: driver.Holder{Label: "pawl doctor", Host: host, PID: os.Getpid()}, Timeout: g.Timeout,
+		Skew:     skewOf(e.URL),
+		Started:  func(checks []string, stage, stages int) { showStage(g, checks, stage, stages) },
+		Cleaning: func() { g.Log.Note("releasing the exercise's locks") }}
 	ctx = callctx.ForWrite(callctx.WithScratchRoot(ctx))
 	for i := range o.Drivers {
-		d, err := g.openClient(ctx, e, o.Drivers[0])
+		d, err := openClient(ctx, g, e, o.Drivers[0])
 		if err != nil {
 			l.Warn("exercise", remedy+". Each client reads the configuration anew, so that cannot be a pipe",
-				"skipped: client %d of %d cannot connect: %s", i+1, exercise.Clients, oneLine.Replace(err.Error()))
+				"skipped: client %d of %d cannot connect: %s", i+1, exercise.Clients, console.OneLine(err.Error()))
 			out.add(l...)
 			return
 		}
@@ -75,7 +79,7 @@ func (g *globals) tryLocks(ctx context.Context, e examined, out *doctorOutput) {
 	o.Finished = func(r exercise.Result) {
 		line := doctorLine{Check: r.Check, Level: r.Outcome.String(), Why: r.Why, Log: r.Log}
 		details.Checks = append(details.Checks, line)
-		g.log.clearStatus()
+		g.Log.ClearStatus()
 		out.print(line)
 	}
 	report := exercise.Run(ctx, o)
@@ -84,22 +88,22 @@ func (g *globals) tryLocks(ctx context.Context, e examined, out *doctorOutput) {
 		details.Left = append(details.Left, leftoverJSON{left.Name, left.What, left.TTL.String()})
 	}
 	out.exercise = details
-	describeCleanup(&l, report, e.parsed())
+	describeCleanup(&l, report, e.Parsed())
 	summarizeExercise(&l, report.Results)
 	out.add(l...)
 }
 
 // openClient opens a driver that shares no connection with first, which is nil for the first one. It creates no table
 // and no directory.
-func (g *globals) openClient(ctx context.Context, e examined, first driver.Driver) (driver.Driver, error) {
+func openClient(ctx context.Context, g *cmdkit.Globals, e examined, first driver.Driver) (driver.Driver, error) {
 	if memory, ok := first.(*memlock.Driver); ok {
 		return memory.Share(), nil
 	}
 	open := backend.OpenExisting
-	if e.kind == "file" || e.kind == "s3" {
+	if e.Kind == "file" || e.Kind == "s3" {
 		open = backend.Open // The other is read-only on files, and on S3 leaves the probe to the first request.
 	}
-	d, err := g.open(ctx, e.target, open)
+	d, err := g.Open(ctx, e.Target, open)
 	if err != nil {
 		return nil, err
 	}
@@ -128,13 +132,13 @@ func skewOf(url string) time.Duration {
 }
 
 // showStage shows the progress: on a terminal in one line, and elsewhere as messages.
-func (g *globals) showStage(checks []string, stage, stages int) {
+func showStage(g *cmdkit.Globals, checks []string, stage, stages int) {
 	text := fmt.Sprintf("trying %s (step %d of %d)", strings.Join(checks, ", "), stage, stages)
-	if !g.log.quiet && g.log.format != "json" && term.IsTerminal(int(os.Stderr.Fd())) {
-		g.log.setStatus("pawl: " + text)
+	if !g.Log.Quiet && g.Log.Format != "json" && term.IsTerminal(int(os.Stderr.Fd())) {
+		g.Log.SetStatus("pawl: " + text)
 		return
 	}
-	g.log.note("%s", text)
+	g.Log.Note("%s", text)
 }
 
 func summarizeExercise(l *checkup.List, results []exercise.Result) {

@@ -1,6 +1,10 @@
 package cli
 
-import "github.com/spf13/cobra"
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/exit"
+)
 
 // This file refuses an empty value where it would mean the same as no flag, or less safety. A shell passes one for a variable
 // that is unset.
@@ -20,7 +24,7 @@ func refuseEmptyFlags(c *cobra.Command) error {
 	for _, nonEmpty := range nonEmptyFlags {
 		flag := c.Flags().Lookup(nonEmpty.name)
 		if flag != nil && flag.Changed && flag.Value.String() == "" {
-			return usage("--%s is empty (is a variable unset?): %s", flag.Name, nonEmpty.remedy)
+			return exit.Usagef("--%s is empty (is a variable unset?): %s", flag.Name, nonEmpty.remedy)
 		}
 	}
 	return nil

@@ -41,7 +41,7 @@ func printJob(w io.Writer, j watch.Job, where string) error {
 			line("  error", r.Error)
 		}
 	}
-	line("name", field(j.Name))
+	line("name", console.Field(j.Name))
 	line("backend", where)
 	if j.Expression != "" {
 		line("schedule", j.Expression)
@@ -101,7 +101,7 @@ func rerunnableRows(ticks []pawl.JobRun) [][]string {
 		if r.RerunRequested {
 			status += " " + relativeTime(r.RequestedAt)
 		}
-		rows = append(rows, []string{localTick(r.Tick), field(r.Outcome), fmt.Sprint(r.Attempt), status,
+		rows = append(rows, []string{localTick(r.Tick), console.Field(r.Outcome), fmt.Sprint(r.Attempt), status,
 			console.Escape(watch.TickDetails(&r))})
 	}
 	return rows
@@ -120,7 +120,7 @@ func recentRows(recent []pawl.JobRun) [][]string {
 		if r.Duration > 0 {
 			took = console.Short(r.Duration)
 		}
-		rows = append(rows, []string{localTick(r.Tick), field(r.Outcome), attempt, took, node,
+		rows = append(rows, []string{localTick(r.Tick), console.Field(r.Outcome), attempt, took, node,
 			console.Escape(watch.RunDetails(&r))})
 	}
 	return rows

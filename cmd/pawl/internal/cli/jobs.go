@@ -14,13 +14,15 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/cmdkit"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/exit"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/kubeconfig"
 	"github.com/pawl-lock/pawl/internal/callctx"
 	"github.com/pawl-lock/pawl/internal/command/watch"
 )
 
-func newJobs(g *globals) *cobra.Command {
+func newJobs(g *cmdkit.Globals) *cobra.Command {
 	var asJSON, attentionOnly bool
 	var actions actionFlags
 	c := &cobra.Command{
@@ -44,13 +46,13 @@ exits with 2 if a job has refused a tick that needs its rerun.`,
   pawl jobs --pause --reason 'database upgrade' invoice:
   pawl jobs --resume --reason 'database upgrade' invoice:`,
 		Args:              cobra.MaximumNArgs(1),
-		ValidArgsFunction: g.completeJob,
+		ValidArgsFunction: completeJob(g),
 		RunE: func(c *cobra.Command, args []string) error {
 			prefix := strings.Join(args, "")
-			if err := cmp.Or(g.checkKey("PREFIX", prefix), actions.parseForMany(c.Flags(), args)); err != nil {
+			if err := cmp.Or(g.CheckKey("PREFIX", prefix), actions.parseForMany(c.Flags(), args)); err != nil {
 				return err
 			}
-			locks, r, err := g.read(c.Context())
+			locks, r, err := g.Read(c.Context())
 			if err != nil {
 				return err
 			}
@@ -59,7 +61,7 @@ exits with 2 if a job has refused a tick that needs its rerun.`,
 			if actions.hasAction() {
 				ctx = callctx.ForWrite(ctx)
 			}
-			jobs, unread := g.readJobs(ctx, locks, r, prefix)
+			jobs, unread := readJobs(ctx, g, locks, r, prefix)
 			if unread != nil && len(jobs) == 0 {
 				return unread
 			}
@@ -68,17 +70,17 @@ exits with 2 if a job has refused a tick that needs its rerun.`,
 			}
 			switch {
 			case actions.hasAction() && len(jobs) == 0:
-				return &failure{code: exitConflict} // readJobs has said that
+				return &exit.Failure{Code: exit.Conflict} // readJobs has said that
 			case actions.hasAction():
 				if !actions.dryRun { // The reader's two pools would compete for the connections that a server allows.
 					locks.Close()
-					locks, _, err = g.client(c.Context())
+					locks, _, err = g.Client(c.Context())
 					if err != nil {
 						return err
 					}
 					defer locks.Close()
 				}
-				return cmp.Or(bulkAction{&actions, g, locks, r.target, prefix, jobs}.run(c), unread)
+				return cmp.Or(bulkAction{&actions, g, locks, r.Target, prefix, jobs}.run(c), unread)
 			case asJSON:
 				return cmp.Or(printJobsJSON(c.OutOrStdout(), jobs), unread)
 			}
@@ -93,12 +95,12 @@ exits with 2 if a job has refused a tick that needs its rerun.`,
 }
 
 // readJobs returns the jobs that could be read, also together with an error.
-func (g *globals) readJobs(ctx context.Context, locks *pawl.Client, r *reader, prefix string) (jobs []watch.Job, failure error) {
-	ctx, stop := g.listing(ctx)
+func readJobs(ctx context.Context, g *cmdkit.Globals, locks *pawl.Client, r *cmdkit.Reader, prefix string) (jobs []watch.Job, failure error) {
+	ctx, stop := g.Listing(ctx)
 	defer stop()
 	for history, err := range locks.Jobs(ctx, prefix) {
 		if err != nil {
-			failure = r.target.jobFailure(err)
+			failure = jobFailure(r.Target, err)
 			break
 		}
 		jobs = append(jobs, watch.JudgeJob(history, time.Now()))
@@ -107,18 +109,18 @@ func (g *globals) readJobs(ctx context.Context, locks *pawl.Client, r *reader, p
 	switch {
 	case len(jobs) > 0 || failure != nil:
 	case prefix != "":
-		g.log.note("no jobs that begin with %q in %s", prefix, r)
+		g.Log.Note("no jobs that begin with %q in %s", prefix, r)
 	default:
-		g.log.note("no jobs in %s", r)
+		g.Log.Note("no jobs in %s", r)
 	}
 	return jobs, failure
 }
 
 // jobFailure classifies an error of a request about jobs.
-func (t target) jobFailure(err error) *failure {
-	f := t.failure(err)
+func jobFailure(t cmdkit.Target, err error) *exit.Failure {
+	f := t.Failure(err)
 	if errors.Is(err, errors.ErrUnsupported) {
-		f.hint = "This backend or layout has no Once, so it keeps no history of jobs."
+		f.Hint = "This backend or layout has no Once, so it keeps no history of jobs."
 	}
 	return f
 }
@@ -142,7 +144,7 @@ func printJobs(w io.Writer, jobs []watch.Job) error {
 			success = relativeTime(r.Started.Add(r.Duration))
 		}
 		if j.Last != nil {
-			last = field(j.Last.Outcome)
+			last = console.Field(j.Last.Outcome)
 		}
 		if j.Last != nil && j.Last.Duration > 0 {
 			took = console.Short(j.Last.Duration)
@@ -157,7 +159,7 @@ func printJobs(w io.Writer, jobs []watch.Job) error {
 		if j.Outstanding > 0 {
 			outstanding = fmt.Sprint(j.Outstanding)
 		}
-		rows = append(rows, []string{field(j.Name), j.State(), success, last, took, running, next, outstanding, reruns(&j)})
+		rows = append(rows, []string{console.Field(j.Name), j.State(), success, last, took, running, next, outstanding, reruns(&j)})
 	}
 	return console.Table(w, rows)
 }
@@ -187,23 +189,24 @@ func relativeTime(t time.Time) string {
 	return console.Short(d.Abs().Round(unit)) + " ago"
 }
 
-// completeJob completes the first operand with the names of jobs.
-func (g *globals) completeJob(_ *cobra.Command, args []string, begun string) (found []cobra.Completion,
-	_ cobra.ShellCompDirective) {
-	const noFiles = cobra.ShellCompDirectiveNoFileComp
-	t, err := g.target()
-	if err != nil || len(args) > 0 {
-		return nil, noFiles
-	}
-	kubeconfig.ForbidRefresh()
-	ctx, stop := context.WithTimeout(context.Background(), time.Second) // the user is waiting at the prompt
-	defer stop()
-	locks := pawl.New(g.newReader(t))
-	defer closeSoon(locks)
-	for j, err := range locks.Jobs(ctx, begun) {
-		if err == nil && console.Escape(j.Name) == j.Name {
-			found = append(found, j.Name)
+// completeJob returns the function that completes the first operand with the names of jobs.
+func completeJob(g *cmdkit.Globals) cobra.CompletionFunc {
+	return func(_ *cobra.Command, args []string, begun string) (found []cobra.Completion, _ cobra.ShellCompDirective) {
+		const noFiles = cobra.ShellCompDirectiveNoFileComp
+		t, err := g.Target()
+		if err != nil || len(args) > 0 {
+			return nil, noFiles
 		}
+		kubeconfig.ForbidRefresh()
+		ctx, stop := context.WithTimeout(context.Background(), time.Second) // the user is waiting at the prompt
+		defer stop()
+		locks := pawl.New(g.NewReader(t))
+		defer cmdkit.CloseSoon(locks)
+		for j, err := range locks.Jobs(ctx, begun) {
+			if err == nil && console.Escape(j.Name) == j.Name {
+				found = append(found, j.Name)
+			}
+		}
+		return found, noFiles
 	}
-	return found, noFiles
 }

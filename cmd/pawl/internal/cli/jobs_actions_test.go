@@ -15,7 +15,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/cmdkit"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/exit"
 	"github.com/pawl-lock/pawl/internal/command/watch"
 	"github.com/pawl-lock/pawl/memlock"
 )
@@ -132,16 +134,16 @@ func (h *hourlyJobs) jobs(args string, code int, patterns ...string) {
 		h.t.Fatal(err)
 	}
 
-	g := &globals{timeout: 10 * time.Second, log: printer{w: console.Output{Raw: &out, Redactor: console.NewRedactor()}}}
-	r := &reader{target: target{url: "mem:"}}
-	jobs, err := g.readJobs(h.t.Context(), h.locks, r, "job")
+	g := &cmdkit.Globals{Timeout: 10 * time.Second, Log: console.Printer{Out: console.Output{Raw: &out, Redactor: console.NewRedactor()}}}
+	r := &cmdkit.Reader{Target: cmdkit.Target{URL: "mem:"}}
+	jobs, err := readJobs(h.t.Context(), g, h.locks, r, "job")
 	if err != nil {
 		h.t.Fatal(err)
 	}
 	got := 0
-	if f, ok := errors.AsType[*failure](bulkAction{&flags, g, h.locks, r.target, "job", jobs}.run(c)); ok {
-		got = f.code
-		g.log.fail(f)
+	if f, ok := errors.AsType[*exit.Failure](bulkAction{&flags, g, h.locks, r.Target, "job", jobs}.run(c)); ok {
+		got = f.Code
+		g.Log.Fail(f.Text, f.Hint)
 	}
 
 	if got != code {
@@ -334,14 +336,14 @@ func TestWaitOutlastsATakeoverAndAFailover(t *testing.T) {
 }
 
 func TestWaitEndsWhenTheBackendFails(t *testing.T) {
-	for err, code := range map[error]int{pawl.ErrUnavailable: exitUnavailable, pawl.ErrDenied: exitPermission} {
+	for err, code := range map[error]int{pawl.ErrUnavailable: exit.Unavailable, pawl.ErrDenied: exit.Permission} {
 		withHourlyJobs(t, func(h *hourlyJobs) {
 			h.start(1)
 			h.failUntil(1)
 			time.AfterFunc(time.Second/2, func() { h.operator.Break(err) })
 			began := time.Now()
 			h.jobs("--rerun --all --wait", code, `0 of 1 reruns have succeeded so far`)
-			if waited := time.Since(began); (waited > maxPollOutage) != (code == exitUnavailable) {
+			if waited := time.Since(began); (waited > maxPollOutage) != (code == exit.Unavailable) {
 				t.Errorf("%v: it has waited for %v", err, waited)
 			}
 		})
@@ -363,7 +365,7 @@ func TestWaitFindsSuccessesThatAreNoLongerListed(t *testing.T) {
 			}
 			ticks, err := h.locks.RerunTicks(h.t.Context(), "job0", selection)
 			time.Sleep(12 * time.Hour)
-			jobs, _ := (&globals{timeout: time.Second}).readJobs(h.t.Context(), h.locks, &reader{}, "job0")
+			jobs, _ := readJobs(h.t.Context(), &cmdkit.Globals{Timeout: time.Second}, h.locks, &cmdkit.Reader{}, "job0")
 			if err := errors.Join(err, w.poll(h.t.Context(), &jobChange{job: &jobs[0], ticks: ticks})); err != nil || w.succeeded != 1 {
 				t.Errorf("%s: %d successes, failures %v, error %v", args, w.succeeded, w.failures, err)
 			}
@@ -543,7 +545,7 @@ func TestOverlapIsConfirmedOnce(t *testing.T) {
 		h.until(1)
 
 		rerun := "--rerun " + h.tick(0)
-		h.jobs(rerun, exitUsage, `would overlap the rerun`, `add --attempt N for each of the attempts \[1\]`)
+		h.jobs(rerun, exit.Usage, `would overlap the rerun`, `add --attempt N for each of the attempts \[1\]`)
 		h.jobs(rerun+" --attempt 1", 0, `would overlap the rerun`, `changed 1 of 1`)
 		h.jobs(rerun, 0, `changed 1 of 1`)
 	})

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/cmdkit"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/exit"
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/memlock"
 )
@@ -26,10 +28,10 @@ func TestJobThatMayBeRunningIsNotDeleted(t *testing.T) {
 		t.Fatal(err)
 	}
 	turn.Run(t.Context(), func(ctx context.Context) error {
-		err = deleteJob(ctx, locks, &reader{}, "report")
+		err = deleteJob(ctx, locks, &cmdkit.Reader{}, "report")
 		return nil
 	})
-	if f, ok := errors.AsType[*failure](err); !ok || f.code != exitUnavailable {
+	if f, ok := errors.AsType[*exit.Failure](err); !ok || f.Code != exit.Unavailable {
 		t.Errorf("got %v, want the error of the backend", err)
 	}
 }

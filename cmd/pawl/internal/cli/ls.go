@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/cmdkit"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
 	"github.com/pawl-lock/pawl/internal/command/watch"
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
@@ -64,7 +65,7 @@ func newEntry(i pawl.Info) entry {
 // lsColumns are the headings of ls.
 var lsColumns = []string{"NAME", "KIND", "HOLDER", "HOST", "PID", "TOKEN", "AGE", "TTL", "WAITERS"}
 
-func newLs(g *globals) *cobra.Command {
+func newLs(g *cmdkit.Globals) *cobra.Command {
 	var asJSON, follow bool
 	c := &cobra.Command{
 		Use:     "ls [PREFIX]",
@@ -75,16 +76,16 @@ func newLs(g *globals) *cobra.Command {
 With --watch, poll once a second and print a lock again when its holders have
 changed. A hold that begins and ends between two polls is not shown.`,
 		Args:              cobra.MaximumNArgs(1),
-		ValidArgsFunction: g.completeName,
+		ValidArgsFunction: g.CompleteName,
 		RunE: func(c *cobra.Command, args []string) error {
 			prefix := strings.Join(args, "")
-			if err := g.checkKey("PREFIX", prefix); err != nil {
+			if err := g.CheckKey("PREFIX", prefix); err != nil {
 				return err
 			}
 			if follow {
-				return g.lsWatch(c.Context(), c.OutOrStdout(), prefix, asJSON)
+				return lsWatch(c.Context(), g, c.OutOrStdout(), prefix, asJSON)
 			}
-			return g.ls(c.Context(), c.OutOrStdout(), prefix, asJSON)
+			return ls(c.Context(), g, c.OutOrStdout(), prefix, asJSON)
 		},
 	}
 	c.Flags().BoolVar(&asJSON, "json", false, "print a JSON array; with --watch, one object per line")
@@ -92,23 +93,23 @@ changed. A hold that begins and ends between two polls is not shown.`,
 	return c
 }
 
-func (g *globals) ls(ctx context.Context, out io.Writer, prefix string, asJSON bool) error {
-	locks, r, err := g.read(ctx)
+func ls(ctx context.Context, g *cmdkit.Globals, out io.Writer, prefix string, asJSON bool) error {
+	locks, r, err := g.Read(ctx)
 	if err != nil {
 		return err
 	}
 	defer locks.Close()
-	ctx, stop := g.listing(ctx)
+	ctx, stop := g.Listing(ctx)
 	defer stop()
 	var found []pawl.Info
 	var incomplete error // It is reported after the names that could be read.
 	for i, err := range locks.List(ctx, prefix) {
 		if errors.Is(err, driverkit.ErrIncomplete) && len(found) > 0 {
-			incomplete = r.target.failure(err)
+			incomplete = r.Target.Failure(err)
 			break
 		}
 		if err != nil {
-			return r.target.failure(err)
+			return r.Target.Failure(err)
 		}
 		found = append(found, i)
 	}
@@ -117,9 +118,9 @@ func (g *globals) ls(ctx context.Context, out io.Writer, prefix string, asJSON b
 	slices.SortFunc(found, func(a, b pawl.Info) int { return strings.Compare(a.Name, b.Name) })
 	switch {
 	case len(found) == 0 && prefix != "":
-		g.log.note("no locks that begin with %q in %s", prefix, r)
+		g.Log.Note("no locks that begin with %q in %s", prefix, r)
 	case len(found) == 0:
-		g.log.note("no locks in %s", r)
+		g.Log.Note("no locks in %s", r)
 	}
 	entries, rows := []entry{}, [][]string{lsColumns}
 	for _, i := range found {
@@ -142,14 +143,14 @@ func row(i pawl.Info, h pawl.Holder) []string {
 		if s == "" || s == "0" {
 			return "-"
 		}
-		return field(s)
+		return console.Field(s)
 	}
 	holder, since, ttl, waiters := orDash(h.Label), "-", "-", "-"
 	if watch.Kept(h) {
 		holder = "(minimum-hold)"
 	}
 	if !h.Since.IsZero() {
-		since = age(h)
+		since = cmdkit.Age(h)
 	}
 	switch {
 	case h.Remaining > 0:
@@ -160,6 +161,6 @@ func row(i pawl.Info, h pawl.Holder) []string {
 	if i.Waiters >= 0 {
 		waiters = strconv.Itoa(i.Waiters)
 	}
-	return []string{field(i.Name), orDash(i.Kind), holder, orDash(h.Host), orDash(strconv.Itoa(h.PID)),
+	return []string{console.Field(i.Name), orDash(i.Kind), holder, orDash(h.Host), orDash(strconv.Itoa(h.PID)),
 		orDash(strconv.FormatInt(h.Token, 10)), since, ttl, waiters}
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/cmdkit"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/run/process"
 	"github.com/pawl-lock/pawl/internal/command/watch"
@@ -17,20 +18,20 @@ import (
 
 // lsWatch prints every lock whose name begins with prefix, and then each change of holders that a poll finds, until it
 // is interrupted.
-func (g *globals) lsWatch(ctx context.Context, out io.Writer, prefix string, asJSON bool) error {
+func lsWatch(ctx context.Context, g *cmdkit.Globals, out io.Writer, prefix string, asJSON bool) error {
 	ctx, stop := process.CatchContext(ctx, syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	locks, r, err := g.read(ctx)
+	locks, r, err := g.Read(ctx)
 	if err != nil {
 		return err
 	}
 	defer locks.Close()
-	board := watch.New(&watch.Backend{Name: r.target.source, Client: locks, Prefix: prefix})
+	board := watch.New(&watch.Backend{Name: r.Target.Source, Client: locks, Prefix: prefix})
 	defer board.Close()
-	if err := g.awaitListing(ctx, board); err != nil {
+	if err := awaitListing(ctx, g, board); err != nil {
 		return err
 	}
-	g.log.note("polling %s once a second; shorter holds may be missed", r.target)
+	g.Log.Note("polling %s once a second; shorter holds may be missed", r.Target)
 	emit := func(i pawl.Info) error { return json.NewEncoder(console.JSONWriter{Writer: out}).Encode(newEntry(i)) }
 	if !asJSON {
 		console.Row(out, watchWidths, lsColumns)
@@ -40,7 +41,7 @@ func (g *globals) lsWatch(ctx context.Context, out io.Writer, prefix string, asJ
 	for failing := false; ; {
 		err := board.Backends[0].State().Err
 		if err != nil && !failing {
-			g.log.note("%v; retrying", err)
+			g.Log.Note("%v; retrying", err)
 		}
 		failing = err != nil
 		if !failing {
@@ -87,7 +88,7 @@ var watchWidths = []int{28, 10, 20, 16, 8, 18, 7, 7, 0}
 
 func printRows(out io.Writer, i pawl.Info) error {
 	if len(i.Holders) == 0 {
-		return console.Row(out, watchWidths, []string{field(i.Name), "free"})
+		return console.Row(out, watchWidths, []string{console.Field(i.Name), "free"})
 	}
 	for _, h := range i.Holders {
 		if err := console.Row(out, watchWidths, row(i, h)); err != nil {

@@ -9,11 +9,14 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/backend"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/cmdkit"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/exit"
 	"github.com/pawl-lock/pawl/internal/drivers/checkup"
 	"github.com/pawl-lock/pawl/internal/drivers/migration"
 )
 
-func newMigrate(g *globals) *cobra.Command {
+func newMigrate(g *cmdkit.Globals) *cobra.Command {
 	var dryRun bool
 	c := &cobra.Command{
 		Use:   "migrate",
@@ -34,13 +37,13 @@ result has vanished before it had a backup.`,
 		Example: "  pawl migrate --dry-run --backend redis://localhost:6379",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			t, err := g.target()
+			t, err := g.Target()
 			if err != nil {
 				return err
 			}
 			entries, backups := map[migration.State]int{}, map[migration.State]int{}
-			ctx, hide := g.showProgress(c.Context())
-			err = g.migrate(ctx, t, dryRun, func(i migration.Item) {
+			ctx, hide := g.ShowProgress(c.Context())
+			err = g.Migrate(ctx, t, dryRun, func(i migration.Item) {
 				counts := entries
 				if i.What == migration.Backup {
 					counts = backups
@@ -48,18 +51,18 @@ result has vanished before it had a backup.`,
 				counts[i.State]++
 				switch i.State {
 				case migration.Copied, migration.Present:
-					g.log.detail("%s of %q: %s", i.What, i.Name, i.State)
+					g.Log.Detail("%s of %q: %s", i.What, i.Name, i.State)
 				case migration.Vanished:
-					g.log.warn("the result of %q has vanished before it had a backup", i.Name)
+					g.Log.Warn("the result of %q has vanished before it had a backup", i.Name)
 				default:
-					g.log.warn("%s of %q was not copied: %s", i.What, i.Name, i.State)
+					g.Log.Warn("%s of %q was not copied: %s", i.What, i.Name, i.State)
 				}
 			})
 			hide()
 			if errors.Is(err, errors.ErrUnsupported) {
-				return usage("migrate is for Redis, quorums and the default directory: this backend needs none")
+				return exit.Usagef("migrate is for Redis, quorums and the default directory: this backend needs none")
 			} else if err != nil {
-				return backendFailure(t.source, err)
+				return exit.FromBackend(t.Source, err)
 			}
 			verb := "copied"
 			if dryRun {
@@ -85,29 +88,21 @@ func reportMigration(out io.Writer, verb string, entries, backups map[migration.
 	case err != nil:
 		return err
 	case left > 0:
-		return &failure{code: exitConflict, text: "stop the processes that use these locks, and repeat"}
+		return &exit.Failure{Code: exit.Conflict, Text: "stop the processes that use these locks, and repeat"}
 	case backups[migration.Vanished] > 0:
-		return &failure{code: exitConflict, text: "unless somebody has deleted those results, the server has evicted them, " +
+		return &exit.Failure{Code: exit.Conflict, Text: "unless somebody has deleted those results, the server has evicted them, " +
 			"and their work can run again"}
 	}
 	return nil
 }
 
-func (g *globals) migrate(ctx context.Context, t target, dryRun bool, report func(migration.Item)) error {
-	url, err := backend.WithPassword(t.url, g.passwordFile)
-	if err != nil {
-		return usage("%v", err)
-	}
-	return backend.Migrate(ctx, url, t.prefix, g.timeout, dryRun, report)
-}
-
 // examineMigration fails if a dry run finds anything to migrate. Other checks report a backend that cannot be read.
-func (g *globals) examineMigration(ctx context.Context, l *checkup.List, t target) {
+func examineMigration(ctx context.Context, g *cmdkit.Globals, l *checkup.List, t cmdkit.Target) {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	found := false
 	const dryRun = true
-	err := g.migrate(ctx, t, dryRun, func(i migration.Item) {
+	err := g.Migrate(ctx, t, dryRun, func(i migration.Item) {
 		if i.State != migration.Present {
 			found = true
 			stop()
@@ -117,6 +112,6 @@ func (g *globals) examineMigration(ctx context.Context, l *checkup.List, t targe
 		l.Fail("migration", "stop the processes that have written it, and run pawl migrate with the same backend and prefix",
 			"this backend has data in stored format 1, which this version does not read")
 	} else if errors.Is(err, backend.ErrOldDatabase) {
-		l.Fail("migration", "repair the file and run pawl migrate, or delete it", "%s", oneLine.Replace(err.Error()))
+		l.Fail("migration", "repair the file and run pawl migrate, or delete it", "%s", console.OneLine(err.Error()))
 	}
 }

@@ -9,7 +9,9 @@ import (
 	"testing"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/cmdkit"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/exit"
 )
 
 // hostile clears the screen, sets the title, writes the clipboard, begins a line, turns text around, and has a C1
@@ -32,7 +34,7 @@ func TestForeignTextIsEscaped(t *testing.T) {
 	i := pawl.Info{Name: hostile, Kind: "exclusive", Holders: []pawl.Holder{h}}
 	for what, text := range map[string]string{
 		"Holder": h.String(), "Holder without a label": pawl.Holder{ID: hostile}.String(),
-		"who holds": heldBy(i.Holders), "HeldError": (&pawl.HeldError{Name: hostile, Holder: h}).Error(),
+		"who holds": cmdkit.HeldBy(i.Holders), "HeldError": (&pawl.HeldError{Name: hostile, Holder: h}).Error(),
 		"a row of ls": strings.Join(row(i, h), " "),
 	} {
 		if wantPrintable(t, what, text); strings.Contains(text, "\n") {
@@ -44,19 +46,20 @@ func TestForeignTextIsEscaped(t *testing.T) {
 		t.Fatal(err)
 	}
 	wantPrintable(t, "inspect", b.String())
-	for _, format := range []logFormat{"text", "json"} {
+	for _, format := range []console.LogFormat{"text", "json"} {
 		b.Reset()
-		p := printer{w: console.Output{Raw: &b}, format: format, verbose: true}
-		p.fail(&failure{text: hostile})
-		p.note("%s", hostile)
-		p.logger().Warn(hostile, "who", hostile)
+		p := console.Printer{Out: console.Output{Raw: &b}, Format: format, Verbose: true}
+		p.Fail(hostile, "")
+		p.Note("%s", hostile)
+		p.Logger().Warn(hostile, "who", hostile)
 		wantPrintable(t, "a message", b.String())
 	}
 	b.Reset()
-	(&printer{w: console.Output{Raw: &b}}).setStatus(hostile)
+	(&console.Printer{Out: console.Output{Raw: &b}}).SetStatus(hostile)
 	wantPrintable(t, "the line of who waits", strings.TrimSuffix(strings.TrimPrefix(b.String(), "\r"), "\x1b[K"))
 	b.Reset()
-	(&printer{w: console.Output{Raw: &b}}).fail(backendFailure("run", errors.New(hostile)))
+	f := exit.FromBackend("run", errors.New(hostile))
+	(&console.Printer{Out: console.Output{Raw: &b}}).Fail(f.Text, f.Hint)
 	if strings.Count(b.String(), "\n") != 1 {
 		t.Errorf("an error reply starts a line of its own: %q", b.String())
 	}

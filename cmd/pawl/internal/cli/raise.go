@@ -13,14 +13,16 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/backend"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/cmdkit"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/exit"
 	"github.com/pawl-lock/pawl/driver"
 )
 
 // handlerAhead is the default of fence.Handler.Ahead.
 const handlerAhead = 24 * time.Hour
 
-func newRaise(g *globals) *cobra.Command {
+func newRaise(g *cmdkit.Globals) *cobra.Command {
 	return &cobra.Command{
 		Use:   "raise NAME TOKEN",
 		Short: "Advance the fencing tokens of a lock beyond TOKEN",
@@ -40,48 +42,48 @@ Exit code 0: done; 1: the lock is held for longer than --store-timeout.`,
 		RunE: func(c *cobra.Command, args []string) error {
 			token, err := strconv.ParseInt(strings.TrimSpace(args[1]), 10, 64)
 			if err != nil || token < 1 {
-				return usage("TOKEN must be a whole number above 0")
+				return exit.Usagef("TOKEN must be a whole number above 0")
 			}
-			if err := g.checkName(args[0]); err != nil {
+			if err := g.CheckName(args[0]); err != nil {
 				return err
 			}
-			return g.raise(c.Context(), c.OutOrStdout(), args[0], token)
+			return raise(c.Context(), g, c.OutOrStdout(), args[0], token)
 		},
 	}
 }
 
 // raise is raiseToken, except that a signal lets it release the lock before the program ends.
-func (g *globals) raise(ctx context.Context, out io.Writer, name string, token int64) error {
+func raise(ctx context.Context, g *cmdkit.Globals, out io.Writer, name string, token int64) error {
 	ctx, stop := console.Interruptible(ctx)
 	defer stop()
-	err := g.raiseToken(ctx, out, name, token)
+	err := raiseToken(ctx, g, out, name, token)
 	if code, cause := console.Interrupted(ctx); err != nil && cause != nil {
 		return console.Exit("raise", code, cause)
 	}
 	return err
 }
 
-func (g *globals) raiseToken(ctx context.Context, out io.Writer, name string, token int64) error {
-	t, err := g.target()
+func raiseToken(ctx context.Context, g *cmdkit.Globals, out io.Writer, name string, token int64) error {
+	t, err := g.Target()
 	if err != nil {
 		return err
 	}
-	d, err := g.open(ctx, t, backend.Open)
+	d, err := g.Open(ctx, t, backend.Open)
 	if err != nil {
 		return err
 	}
 	locks := pawl.New(d)
 	defer locks.Close()
-	ctx, stop := context.WithTimeout(ctx, g.timeout)
+	ctx, stop := context.WithTimeout(ctx, g.Timeout)
 	defer stop()
 	raiser, ok := d.(driver.Raiser)
 	if !ok {
-		return usage("raise: the tokens of this backend cannot be advanced: " +
+		return exit.Usagef("raise: the tokens of this backend cannot be advanced: " +
 			"give the resource another name. For a quorum, run pawl raise on each server")
 	}
 	if accepted := time.UnixMicro(token).Add(-handlerAhead); time.Now().Before(accepted) &&
 		token <= time.Now().Add(driver.RaiseLimit).UnixMicro() {
-		g.log.warn("token %d is more than a day ahead of the clock: by default, a service with a fence.Handler "+
+		g.Log.Warn("token %d is more than a day ahead of the clock: by default, a service with a fence.Handler "+
 			"refuses every holder of %q until %s", token, name,
 			accepted.UTC().Format("2006-01-02 15:04 MST"))
 	}
@@ -92,14 +94,14 @@ func (g *globals) raiseToken(ctx context.Context, out io.Writer, name string, to
 		l, err = locks.RWMutex(name).Lock(ctx)
 	}
 	if held, ok := errors.AsType[*pawl.HeldError](err); ok {
-		return &failure{code: exitConflict, text: fmt.Sprintf("%q: %s", name, heldBy([]pawl.Holder{held.Holder}))}
+		return &exit.Failure{Code: exit.Conflict, Text: fmt.Sprintf("%q: %s", name, cmdkit.HeldBy([]pawl.Holder{held.Holder}))}
 	} else if err != nil {
-		return t.failure(err)
+		return t.Failure(err)
 	}
 	defer l.Unlock()
 	h.ID, h.Token = l.ID(), l.Token()
 	if err := raiser.Raise(ctx, h, token); err != nil {
-		return t.failure(err)
+		return t.Failure(err)
 	}
 	if token <= h.Token {
 		_, err = fmt.Fprintf(out, "nothing to raise: the tokens of %q have already reached %d\n", name, h.Token)

@@ -7,13 +7,15 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/cmdkit"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/exit"
 )
 
 // request is what pawl run and pawl acquire share: which lock to acquire, and how long to wait for it.
 type request struct {
-	g        *globals
-	target   target
+	g        *cmdkit.Globals
+	target   cmdkit.Target
 	name     string
 	detached bool // the hold is to outlive this process
 
@@ -43,7 +45,7 @@ func (r *request) addFlags(f *pflag.FlagSet) {
 	f.VarP((*console.Duration)(&r.wait), "wait", "w",
 		"wait at most this long for a holder or an unreachable backend; 0 is -n\n"+
 			"(default: forever for a holder, and not for the backend); also --timeout")
-	f.IntVarP(&r.conflict, "conflict-exit-code", "E", exitConflict, "exit `code` if the lock is held")
+	f.IntVarP(&r.conflict, "conflict-exit-code", "E", exit.Conflict, "exit `code` if the lock is held")
 	f.BoolVarP(&r.exclusive, "exclusive", "x", false,
 		"exclusive, like the default, but stored as the write side of a read-write lock")
 	f.BoolVarP(&r.exclusive, "write", "e", false, "the same as -x")
@@ -70,15 +72,15 @@ func (r *request) checkFlags(c *cobra.Command) error {
 	}
 	switch {
 	case modes > 1:
-		return usage("%s: -s, -x, --permits and --fair exclude each other: choose one", c.Name())
+		return exit.Usagef("%s: -s, -x, --permits and --fair exclude each other: choose one", c.Name())
 	case c.Flags().Changed("permits") && r.permits < 1:
-		return usage("%s: --permits is %d: it must be at least 1; omit it for an exclusive lock", c.Name(), r.permits)
+		return exit.Usagef("%s: --permits is %d: it must be at least 1; omit it for an exclusive lock", c.Name(), r.permits)
 	case r.nonblock && r.wait > 0:
-		return usage("%s: -n does not wait, but -w %s does: choose one", c.Name(), console.Short(r.wait))
+		return exit.Usagef("%s: -n does not wait, but -w %s does: choose one", c.Name(), console.Short(r.wait))
 	case r.conflict < 0 || r.conflict > 255:
-		return usage("%s: --conflict-exit-code is %d: it must be 0 to 255", c.Name(), r.conflict)
+		return exit.Usagef("%s: --conflict-exit-code is %d: it must be 0 to 255", c.Name(), r.conflict)
 	case len(r.reason) > maxReason:
-		return usage("%s: --reason has %d bytes; the limit is %d", c.Name(), len(r.reason), maxReason)
+		return exit.Usagef("%s: --reason has %d bytes; the limit is %d", c.Name(), len(r.reason), maxReason)
 	}
 	r.conflictSet = c.Flags().Changed("conflict-exit-code")
 	r.waitSet = c.Flags().Changed("wait")

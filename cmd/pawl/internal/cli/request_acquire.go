@@ -8,7 +8,9 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/cmdkit"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/exit"
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/task"
 )
@@ -51,7 +53,7 @@ func (r *request) acquire(ctx context.Context, c *pawl.Client) (*pawl.Lease, err
 		deadline, _ := waitCtx.Deadline()
 		brief := r.wait > 0 && time.Until(deadline) < time.Second
 		if first {
-			tryCtx, stop := context.WithTimeout(ctx, r.g.timeout)
+			tryCtx, stop := context.WithTimeout(ctx, r.g.Timeout)
 			lease, err = lock.TryLock(tryCtx)
 			stop()
 		} else {
@@ -98,7 +100,7 @@ func (r *request) acquire(ctx context.Context, c *pawl.Client) (*pawl.Lease, err
 // heldAsOtherKind explains a mismatch. held is set if the name is in use as a mutex or a read-write lock. Otherwise
 // free says whether it is not in use at all.
 func (r *request) heldAsOtherKind(ctx context.Context, c *pawl.Client, err error) (held *pawl.HeldError, free bool) {
-	ctx, stop := context.WithTimeout(ctx, r.g.timeout)
+	ctx, stop := context.WithTimeout(ctx, r.g.Timeout)
 	defer stop()
 	info, inspectErr := c.Inspect(ctx, r.name)
 	kind := driver.KindOf(info.Kind)
@@ -119,24 +121,24 @@ func (r *request) heldAsOtherKind(ctx context.Context, c *pawl.Client, err error
 func (r *request) notAcquired(err error, waited time.Duration) error {
 	held, ok := errors.AsType[*pawl.HeldError](err)
 	if !ok {
-		f := r.target.failure(err)
+		f := r.target.Failure(err)
 		if errors.Is(err, pawl.ErrMismatch) {
-			f.text += ". Use another name, or the flags of its other users. All users of a semaphore must pass --permits"
+			f.Text += ". Use another name, or the flags of its other users. All users of a semaphore must pass --permits"
 		}
 		return f
 	}
 	if r.skip {
-		return &failure{code: exitOK}
+		return &exit.Failure{Code: exit.OK}
 	}
 	text := "busy with other callers"
 	if h := held.Holder; h.Label != "" || h.ID != "" {
 		if h.Remaining == 0 {
 			h.Remaining = held.Remaining
 		}
-		text = heldBy([]pawl.Holder{h})
+		text = cmdkit.HeldBy([]pawl.Holder{h})
 	}
 	if !r.nonblock {
 		text += "; timed out after " + console.Short(r.waitUsed+waited)
 	}
-	return &failure{code: r.conflict, err: held, text: fmt.Sprintf("%q: %s (exit %d)", r.name, text, r.conflict)}
+	return &exit.Failure{Code: r.conflict, Err: held, Text: fmt.Sprintf("%q: %s (exit %d)", r.name, text, r.conflict)}
 }

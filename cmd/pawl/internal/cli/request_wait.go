@@ -10,7 +10,9 @@ import (
 	"golang.org/x/term"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/cmdkit"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/exit"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/run/process"
 	"github.com/pawl-lock/pawl/driver"
 )
@@ -31,7 +33,7 @@ func (r *request) await(c *pawl.Client, signals <-chan os.Signal) (*pawl.Lease, 
 	}()
 
 	polled := make(chan waitStatus, 1)
-	delay := r.g.noticeDelay()
+	delay := r.g.NoticeDelay()
 	tick := time.NewTimer(min(delay, time.Second)) // the first poll detects a wait for an outer pawl run
 	defer tick.Stop()
 	var interrupt os.Signal
@@ -39,7 +41,7 @@ func (r *request) await(c *pawl.Client, signals <-chan os.Signal) (*pawl.Lease, 
 	for {
 		select {
 		case res := <-done:
-			r.g.log.clearStatus()
+			r.g.Log.ClearStatus()
 			switch {
 			case interrupt != nil:
 				if res.err == nil {
@@ -66,17 +68,17 @@ func (r *request) await(c *pawl.Client, signals <-chan os.Signal) (*pawl.Lease, 
 			}
 			fd := int(os.Stderr.Fd())
 			switch left := delay - driver.Now().Sub(begin); {
-			case r.g.log.quiet || r.skip:
+			case r.g.Log.Quiet || r.skip:
 			case left > 0:
 				tick.Reset(left)
-			case !term.IsTerminal(fd) || r.g.log.format == "json":
-				r.g.log.note("%s", st.text) // only once: this goes to a log
+			case !term.IsTerminal(fd) || r.g.Log.Format == "json":
+				r.g.Log.Note("%s", st.text) // only once: this goes to a log
 			default:
-				text := r.g.log.w.Redactor.Redact("pawl: " + st.text)
+				text := r.g.Log.Out.Redactor.Redact("pawl: " + st.text)
 				if width, _, err := term.GetSize(fd); err == nil && width > 4 {
 					text = console.Fit(text, width-1)
 				}
-				r.g.log.setStatus(text)
+				r.g.Log.SetStatus(text)
 				tick.Reset(time.Second)
 			}
 		}
@@ -86,19 +88,10 @@ func (r *request) await(c *pawl.Client, signals <-chan os.Signal) (*pawl.Lease, 
 // heldByOuter returns the error for a wait that would never end.
 func (r *request) heldByOuter() error {
 	if r.detached {
-		return usage("acquire: %q is held by the outer pawl run, so this command would wait forever", r.name)
+		return exit.Usagef("acquire: %q is held by the outer pawl run, so this command would wait forever", r.name)
 	}
-	return usage("run: %q is held by the outer pawl run, which spells the backend differently: "+
+	return exit.Usagef("run: %q is held by the outer pawl run, which spells the backend differently: "+
 		"pass the same --backend to join it", r.name)
-}
-
-// noticeDelay returns how long pawl waits for something before it says so. A user at a terminal wants to know at once;
-// elsewhere the message ends up in a log or in a mail from cron.
-func (g *globals) noticeDelay() time.Duration {
-	if g.log.verbose || term.IsTerminal(int(os.Stderr.Fd())) {
-		return 200 * time.Millisecond
-	}
-	return time.Minute
 }
 
 // waitStatus describes a lock that is being waited for.
@@ -108,7 +101,7 @@ type waitStatus struct {
 }
 
 func (r *request) pollStatus(ctx context.Context, c *pawl.Client) waitStatus {
-	ctx, stop := context.WithTimeout(ctx, r.g.timeout)
+	ctx, stop := context.WithTimeout(ctx, r.g.Timeout)
 	defer stop()
 	st := waitStatus{text: fmt.Sprintf("waiting for %q", r.name)}
 	info, err := c.Inspect(ctx, r.name)
@@ -116,7 +109,7 @@ func (r *request) pollStatus(ctx context.Context, c *pawl.Client) waitStatus {
 		return st
 	}
 	if len(info.Holders) > 0 {
-		st.text += ": " + heldBy(info.Holders)
+		st.text += ": " + cmdkit.HeldBy(info.Holders)
 		st.heldByOuter = heldByOuterRun(info)
 	}
 	switch n := info.Waiters - 1; {
@@ -151,6 +144,6 @@ func (r *request) interrupted(s os.Signal) error {
 	if r.detached { // The backend may have granted a request, and nothing ends that hold before its long TTL.
 		before = "a ticket was printed"
 	}
-	return &failure{code: 128 + process.Number(s), signal: s,
-		text: fmt.Sprintf("%q: interrupted by %s before %s", r.name, process.SignalName(s), before)}
+	return &exit.Failure{Code: 128 + process.Number(s), Signal: s,
+		Text: fmt.Sprintf("%q: interrupted by %s before %s", r.name, process.SignalName(s), before)}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/cmdkit"
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
@@ -29,7 +30,7 @@ func TestRetryEndsWithItsTimeout(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			begin, calls := time.Now(), 0
-			_, err := retry(t.Context(), target{kind: "redis"}, timeout, func(ctx context.Context) (any, error) {
+			_, err := retry(t.Context(), cmdkit.Target{Kind: "redis"}, timeout, func(ctx context.Context) (any, error) {
 				calls++
 				task.Sleep(ctx, c.latency)
 				if ctx.Err() != nil {

@@ -3,14 +3,15 @@ package cli
 import (
 	"fmt"
 	"math"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/cmdkit"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/exit"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/run/process"
 )
 
@@ -44,7 +45,7 @@ type runOptions struct {
 // minTTL leaves time to start and to kill a process on a busy machine.
 const minTTL = 100 * time.Millisecond
 
-func newRun(g *globals) *cobra.Command {
+func newRun(g *cmdkit.Globals) *cobra.Command {
 	o := &runOptions{request: request{g: g}}
 	c := &cobra.Command{
 		Use:   "run [flags] NAME [--] COMMAND [ARGUMENT...]",
@@ -93,7 +94,7 @@ A pawl run inside COMMAND with the same backend and NAME joins the lock.`,
 	o.addFlags(c.Flags())
 	c.ValidArgsFunction = func(c *cobra.Command, args []string, begun string) ([]string, cobra.ShellCompDirective) {
 		if len(args) == 0 && !o.keyFromCommand {
-			return g.completeName(c, args, begun)
+			return g.CompleteName(c, args, begun)
 		}
 		return nil, cobra.ShellCompDirectiveDefault
 	}
@@ -119,7 +120,7 @@ func (o *runOptions) addFlags(f *pflag.FlagSet) {
 		"time between SIGTERM and SIGKILL, at most a third of the ttl\n(default: 5s or a fifth of the ttl)")
 	f.Var(&o.onLoss, "on-loss", "what happens to the command if the lock is lost:\n"+
 		"`ACTION` is term, kill, warn (only a message) or signal=SIG (instead of SIGTERM)")
-	f.IntVar(&o.lostCode, "lost-exit-code", exitLost, "exit `code` if the lock was lost")
+	f.IntVar(&o.lostCode, "lost-exit-code", exit.Lost, "exit `code` if the lock was lost")
 	f.Var((*console.Duration)(&o.minHold), "min-hold", "keep the lock this long, even if the command ends sooner")
 	f.Var((*console.Duration)(&o.maxHold), "max-hold", "stop the command after this long, as if the lock were lost")
 	f.Var((*console.Duration)(&o.lockDelay), "lock-delay", "keep the lock this long after the command has failed (not on etcd and ZooKeeper)")
@@ -192,19 +193,19 @@ Environment of the command:
 func (o *runOptions) check() error {
 	switch {
 	case o.noFork:
-		return usage("run: -F (--no-fork) is not supported: pawl must stay alive to renew the lease")
+		return exit.Usagef("run: -F (--no-fork) is not supported: pawl must stay alive to renew the lease")
 	case o.close:
-		return usage("run: -o (--close) is not supported: no descriptor holds the lock. It is held while the " +
+		return exit.Usagef("run: -o (--close) is not supported: no descriptor holds the lock. It is held while the " +
 			"command's processes live; start a daemon with setsid")
 	case o.unlock:
-		return usage("run: -u (--unlock) is not supported: the lock is released when the command ends. " +
+		return exit.Usagef("run: -u (--unlock) is not supported: the lock is released when the command ends. " +
 			"'pawl unlock NAME' force-releases the lock of a dead holder")
 	case o.lostCode < 0 || o.lostCode > 255:
-		return usage("run: --lost-exit-code is %d: it must be 0 to 255", o.lostCode)
+		return exit.Usagef("run: --lost-exit-code is %d: it must be 0 to 255", o.lostCode)
 	case o.ttl < minTTL:
-		return usage("run: --ttl is %v: it must be at least %v, to start and stop a command", o.ttl, minTTL)
+		return exit.Usagef("run: --ttl is %v: it must be at least %v, to start and stop a command", o.ttl, minTTL)
 	case o.maxHold > 0 && o.minHold > o.maxHold:
-		return usage("run: --min-hold %s is longer than --max-hold %s", console.Short(o.minHold),
+		return exit.Usagef("run: --min-hold %s is longer than --max-hold %s", console.Short(o.minHold),
 			console.Short(o.maxHold))
 	}
 	if o.noStdin {
@@ -215,7 +216,7 @@ func (o *runOptions) check() error {
 		fd   int
 	}{{"print-lock", o.printLock}, {"status-fd", o.statusFD}} {
 		if d.fd != 0 && (d.fd < 0 || d.fd > math.MaxInt32 || process.Keep(d.fd) != nil) {
-			return usage("run: --%s %d: this descriptor is not open", d.flag, d.fd)
+			return exit.Usagef("run: --%s %d: this descriptor is not open", d.flag, d.fd)
 		}
 	}
 	return nil
@@ -246,5 +247,3 @@ func (o *runOptions) mode() string {
 	}
 	return "exclusive"
 }
-
-func isNumber(s string) bool { return s != "" && strings.Trim(s, "0123456789") == "" }

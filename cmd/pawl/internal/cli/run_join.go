@@ -11,6 +11,9 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/backend"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/cmdkit"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/exit"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/run/outer"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/run/process"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/run/reentry"
 	"github.com/pawl-lock/pawl/driver"
@@ -82,20 +85,20 @@ func (inv *invocation) join(backendID string, signals <-chan os.Signal) (*joined
 	case errors.Is(err, reentry.ErrEnded):
 		return nil, inv.outerEnded()
 	case errors.Is(err, reentry.ErrUnproven):
-		return nil, usage("run: %q is held by the outer pawl run, but this one cannot join: %v. Keep descriptors "+
+		return nil, exit.Usagef("run: %q is held by the outer pawl run, but this one cannot join: %v. Keep descriptors "+
 			"open when starting it (Python's subprocess: close_fds=False), or unset %s to wait for the lock",
 			inv.name, err, reentry.Variable)
 	case errors.Is(err, reentry.ErrNoFile):
-		return nil, usage("run: %q is held by the outer pawl run, but this one cannot join: %v. Set its TMPDIR to a "+
+		return nil, exit.Usagef("run: %q is held by the outer pawl run, but this one cannot join: %v. Set its TMPDIR to a "+
 			"writable directory, or unset %s to wait for the lock", inv.name, err, reentry.Variable)
 	case errors.Is(err, fs.ErrPermission):
-		return nil, &failure{code: exitPermission,
-			text: fmt.Sprintf("%q: it is held by the outer pawl run, which another user runs: %v (exit %d)",
-				inv.name, err, exitPermission)}
+		return nil, &exit.Failure{Code: exit.Permission,
+			Text: fmt.Sprintf("%q: it is held by the outer pawl run, which another user runs: %v (exit %d)",
+				inv.name, err, exit.Permission)}
 	case err != nil:
-		return nil, &failure{code: exitInternal,
-			text: fmt.Sprintf("%q: %v: unset %s to acquire the lock separately (exit %d)", inv.name, err,
-				reentry.Variable, exitInternal)}
+		return nil, &exit.Failure{Code: exit.Internal,
+			Text: fmt.Sprintf("%q: %v: unset %s to acquire the lock separately (exit %d)", inv.name, err,
+				reentry.Variable, exit.Internal)}
 	case found == nil:
 		return nil, readErr // The lock may be the outer run's, for which this run would wait forever.
 	}
@@ -119,12 +122,12 @@ func (inv *invocation) join(backendID string, signals <-chan os.Signal) (*joined
 func (inv *invocation) isCoveredByOuterRun() bool {
 	mode := os.Getenv("PAWL_MODE")
 	covers := mode == "exclusive" || mode == "fair" || mode == "write" || mode == "read" && inv.shared
-	return covers && os.Getenv("PAWL_LOCK") == inv.name && !hasInnermostRunEnded()
+	return covers && os.Getenv("PAWL_LOCK") == inv.name && !outer.HasInnermostEnded()
 }
 
 // backendHas reports whether the backend that this run reaches lists a hold of the lock.
 func (inv *invocation) backendHas(ctx context.Context, hold string) (bool, error) {
-	d, err := inv.g.open(ctx, inv.target, backend.OpenExisting)
+	d, err := inv.g.Open(ctx, inv.target, backend.OpenExisting)
 	if backend.Unused(err) {
 		return false, nil
 	}
@@ -132,36 +135,36 @@ func (inv *invocation) backendHas(ctx context.Context, hold string) (bool, error
 		return false, err
 	}
 	c := pawl.New(d)
-	defer closeSoon(c)
-	ctx, stop := context.WithTimeout(ctx, inv.g.timeout)
+	defer cmdkit.CloseSoon(c)
+	ctx, stop := context.WithTimeout(ctx, inv.g.Timeout)
 	defer stop()
 	info, err := c.Inspect(callctx.HoldsOnly(callctx.ForWrite(ctx)), inv.name)
 	if err != nil && !backend.Unused(err) {
-		return false, inv.target.failure(err)
+		return false, inv.target.Failure(err)
 	}
 	return slices.ContainsFunc(info.Holders, func(h pawl.Holder) bool { return h.ID == hold }), nil
 }
 
 // currentFingerprint returns the fingerprint of the backend as it is configured now.
 func (inv *invocation) currentFingerprint() string {
-	ctx, stop := context.WithTimeout(context.Background(), inv.g.timeout)
+	ctx, stop := context.WithTimeout(context.Background(), inv.g.Timeout)
 	defer stop()
-	return backend.Fingerprint(ctx, inv.target.url)
+	return backend.Fingerprint(ctx, inv.target.URL)
 }
 
 func (inv *invocation) outerEnded() error {
-	return &failure{code: inv.lostCode, text: fmt.Sprintf("%q: %v: the outer pawl run has lost it or has exited. "+
+	return &exit.Failure{Code: inv.lostCode, Text: fmt.Sprintf("%q: %v: the outer pawl run has lost it or has exited. "+
 		"To acquire it again, unset %s (exit %d)", inv.name, reentry.ErrEnded, reentry.Variable, inv.lostCode)}
 }
 
 // joinable returns an error if inv cannot join a lock that the outer run holds in the given mode.
 func (inv *invocation) joinable(outer string) error {
 	if inv.plan != nil {
-		return usage("run: the outer pawl run holds %q, which blocks every tick: pass --schedule to that run instead",
+		return exit.Usagef("run: the outer pawl run holds %q, which blocks every tick: pass --schedule to that run instead",
 			inv.name)
 	}
 	if outer == "read" && !inv.shared {
-		return usage("run: the outer pawl run holds %q shared (-s), so an exclusive run inside it would wait forever",
+		return exit.Usagef("run: the outer pawl run holds %q shared (-s), so an exclusive run inside it would wait forever",
 			inv.name)
 	}
 	return nil
@@ -170,7 +173,7 @@ func (inv *invocation) joinable(outer string) error {
 // awaitJoiners waits until no conflicting joiner is running.
 func (inv *invocation) awaitJoiners(t *joinedLock, signals <-chan os.Signal) error {
 	begin := driver.Now()
-	reported := inv.skip || inv.g.log.quiet
+	reported := inv.skip || inv.g.Log.Quiet
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
 	for {
@@ -183,13 +186,13 @@ func (inv *invocation) awaitJoiners(t *joinedLock, signals <-chan os.Signal) err
 			return nil
 		case inv.nonblock || inv.wait > 0 && waited >= inv.wait:
 			if inv.skip {
-				return &failure{code: exitOK}
+				return &exit.Failure{Code: exit.OK}
 			}
-			return &failure{code: inv.conflict, text: fmt.Sprintf("%q: held by another command inside the outer "+
+			return &exit.Failure{Code: inv.conflict, Text: fmt.Sprintf("%q: held by another command inside the outer "+
 				"pawl run (exit %d)", inv.name, inv.conflict)}
-		case !reported && waited > inv.g.noticeDelay():
+		case !reported && waited > inv.g.NoticeDelay():
 			reported = true
-			inv.g.log.note("waiting for %q: held by another command inside the outer pawl run", inv.name)
+			inv.g.Log.Note("waiting for %q: held by another command inside the outer pawl run", inv.name)
 		}
 		select {
 		case s := <-signals:
@@ -211,7 +214,7 @@ func (inv *invocation) offer(backendID, mode, hold string, h held) *reentry.Offe
 	case errors.Is(err, errors.ErrUnsupported):
 		return nil
 	case err != nil:
-		inv.g.log.detail("%q: a pawl run of this name inside the command will not be able to join the lock: %v",
+		inv.g.Log.Detail("%q: a pawl run of this name inside the command will not be able to join the lock: %v",
 			inv.name, err)
 		inv.offers = reentry.EnvironWithoutFile(backendID, inv.name)
 		return nil

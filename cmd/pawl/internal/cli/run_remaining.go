@@ -14,18 +14,18 @@ import (
 // that never ends, whereas a joiner is there on purpose.
 func (s *supervisor) remainingDelay(groupEnded bool) time.Duration {
 	if groupEnded {
-		return s.g.noticeDelay()
+		return s.g.NoticeDelay()
 	}
-	return min(s.g.noticeDelay(), 3*time.Second)
+	return min(s.g.NoticeDelay(), 3*time.Second)
 }
 
 func (s *supervisor) noteRemaining(groupEnded bool) {
 	const note = "%q: the command has ended, but not %s; the lock is kept until then%s"
 	if groupEnded {
-		s.post(s.g.log.note, note, s.name, "a pawl run inside it that joined the lock", "")
+		s.post(s.g.Log.Note, note, s.name, "a pawl run inside it that joined the lock", "")
 		return
 	}
-	s.post(s.g.log.note, note, s.name, "its process group: "+describeLeft(s.p.Members()),
+	s.post(s.g.Log.Note, note, s.name, "its process group: "+describeLeft(s.p.Members()),
 		". If the command starts a daemon, run it as 'setsid -w COMMAND', which pawl cannot stop if the lock is lost")
 }
 

@@ -4,17 +4,18 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/cmdkit"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/run/process"
 )
 
 func TestOnlyProcessesThatAreLeftAreNotedWithinSeconds(t *testing.T) {
-	g := &globals{}
+	g := &cmdkit.Globals{}
 	s := &supervisor{invocation: &invocation{runOptions: &runOptions{}}}
 	s.g = g
 	if got := s.remainingDelay(false); got > 3*time.Second {
 		t.Errorf("a process that is left is noted after %v", got)
 	}
-	if got, want := s.remainingDelay(true), g.noticeDelay(); got != want {
+	if got, want := s.remainingDelay(true), g.NoticeDelay(); got != want {
 		t.Errorf("a joiner is noted after %v, want %v", got, want)
 	}
 }

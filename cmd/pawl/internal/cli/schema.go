@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/exit"
 	"github.com/pawl-lock/pawl/fence"
 	"github.com/pawl-lock/pawl/internal/drivers/sqlkit"
 	"github.com/pawl-lock/pawl/record"
@@ -86,24 +87,24 @@ The last two belong in the database of your data, whichever backend has the lock
 func schemaText(kind string, parts []string, table string) (string, error) {
 	d, ok := dialects[strings.ToLower(strings.TrimSpace(kind))]
 	if !ok {
-		return "", usage("--dialect must be mysql (also for MariaDB), postgres or sqlite")
+		return "", exit.Usagef("--dialect must be mysql (also for MariaDB), postgres or sqlite")
 	}
 	// The output splits and quotes the name, after which a password in it would not be recognized.
 	if console.NewRedactor(table).Redact(table) != table {
-		return "", usage("--table contains a password: it takes the name of a table, such as ops.pawl_lock")
+		return "", exit.Usagef("--table contains a password: it takes the name of a table, such as ops.pawl_lock")
 	}
 	if table != "" && len(parts) > 1 {
-		return "", usage("--table names one table: run pawl schema once for each value of --for")
+		return "", exit.Usagef("--table names one table: run pawl schema once for each value of --for")
 	}
 	var texts []string
 	for _, part := range parts {
 		schema, ok := schemas[strings.ToLower(strings.TrimSpace(part))]
 		if !ok {
-			return "", usage("--for must be locks, fence or record, or a list such as fence,record")
+			return "", exit.Usagef("--for must be locks, fence or record, or a list such as fence,record")
 		}
 		text, err := schema(d, table)
 		if err != nil {
-			return "", usage("--table: %v", err)
+			return "", exit.Usagef("--table: %v", err)
 		}
 		texts = append(texts, text)
 	}

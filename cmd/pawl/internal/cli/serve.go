@@ -15,6 +15,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pawl-lock/pawl/admin"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/cmdkit"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/exit"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/run/process"
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/drivers/textfile"
@@ -30,7 +32,7 @@ type serveOptions struct {
 	page        admin.Options
 }
 
-func newServe(g *globals) *cobra.Command {
+func newServe(g *cmdkit.Globals) *cobra.Command {
 	o := &serveOptions{}
 	c := &cobra.Command{
 		Use:   "serve [[NAME=]URL...]",
@@ -65,30 +67,30 @@ ticks, and pause and resume jobs.
 	return c
 }
 
-func serve(ctx context.Context, g *globals, o *serveOptions, args []string) error {
+func serve(ctx context.Context, g *cmdkit.Globals, o *serveOptions, args []string) error {
 	ctx, stop := process.CatchContext(ctx, syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
 	if o.allowUnlock && o.logins == "" {
-		return usage("--allow-unlock needs --auth-file: force-releasing requires a login")
+		return exit.Usagef("--allow-unlock needs --auth-file: force-releasing requires a login")
 	}
-	o.page.Logger = g.log.logger()
+	o.page.Logger = g.Log.Logger()
 	var users *loginFile
 	if o.logins != "" {
 		var err error
 		users, err = openLogins(o.logins, o.page.Logger)
 		if err != nil {
-			return usage("--auth-file: %v", err)
+			return exit.Usagef("--auth-file: %v", err)
 		}
 	}
 	var tlsConfig *tls.Config
 	if o.cert != "" {
 		pair, err := textfile.FollowKeyPair(o.cert, o.key)
 		if err != nil {
-			return usage("--tls-cert and --tls-key: %v", err)
+			return exit.Usagef("--tls-cert and --tls-key: %v", err)
 		}
 		tlsConfig = &tls.Config{GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return pair(), nil }}
 	}
-	stores, err := g.stores(args)
+	stores, err := storesOf(g, args)
 	if err != nil {
 		return err
 	}
@@ -97,14 +99,14 @@ func serve(ctx context.Context, g *globals, o *serveOptions, args []string) erro
 	}
 	at, err := net.Listen("tcp", o.listen)
 	if errors.Is(err, syscall.EADDRINUSE) {
-		return &failure{code: exitBusy, text: fmt.Sprintf("serve: %s is in use: choose another with --listen",
+		return &exit.Failure{Code: exitBusy, Text: fmt.Sprintf("serve: %s is in use: choose another with --listen",
 			o.listen)}
 	} else if err != nil {
 		if _, ok := errors.AsType[*os.SyscallError](err); !ok {
 			// The resolver's error repeats pieces of the value, in which a password is not recognized.
-			return usage("--listen must be HOST:PORT with a known host, such as 127.0.0.1:7295")
+			return exit.Usagef("--listen must be HOST:PORT with a known host, such as 127.0.0.1:7295")
 		}
-		return usage("--listen: %v", err)
+		return exit.Usagef("--listen: %v", err)
 	}
 	if o.allowUnlock {
 		o.page.Breaker = func(r *http.Request) string { user, _, _ := r.BasicAuth(); return user }
@@ -116,7 +118,7 @@ func serve(ctx context.Context, g *globals, o *serveOptions, args []string) erro
 	if users != nil {
 		srv.Handler = users.require(srv.Handler)
 	}
-	g.announce(at.Addr(), o)
+	announce(g, at.Addr(), o)
 	ended := make(chan error, 1)
 	go func() {
 		if o.cert != "" {
@@ -127,7 +129,7 @@ func serve(ctx context.Context, g *globals, o *serveOptions, args []string) erro
 	}()
 	select {
 	case err := <-ended:
-		return usage("serve: %v", err)
+		return exit.Usagef("serve: %v", err)
 	case <-ctx.Done():
 	}
 	page.Close() // which ends the live pages
@@ -138,19 +140,19 @@ func serve(ctx context.Context, g *globals, o *serveOptions, args []string) erro
 }
 
 // announce prints the address of the page, and warns if it is exposed.
-func (g *globals) announce(at net.Addr, o *serveOptions) {
+func announce(g *cmdkit.Globals, at net.Addr, o *serveOptions) {
 	scheme := "http"
 	if o.cert != "" {
 		scheme = "https"
 	}
-	g.log.note("the locks are at %s://%s/", scheme, at)
+	g.Log.Note("the locks are at %s://%s/", scheme, at)
 	if a, ok := at.(*net.TCPAddr); !ok || a.IP.IsLoopback() {
 		return
 	}
 	if o.logins == "" {
-		g.log.warn("anyone who can reach this address can read all lock names: require a login with --auth-file")
+		g.Log.Warn("anyone who can reach this address can read all lock names: require a login with --auth-file")
 	} else if o.cert == "" {
-		g.log.warn("logins are sent in plain text: use --tls-cert, or an HTTPS proxy")
+		g.Log.Warn("logins are sent in plain text: use --tls-cert, or an HTTPS proxy")
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/backend"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/cmdkit"
 	"github.com/pawl-lock/pawl/internal/drivers/textfile"
 )
 
@@ -19,15 +20,15 @@ import (
 type ticket struct {
 	Name    string          `json:"name"`    // for messages
 	Kind    string          `json:"kind"`    // of the backend
-	Backend string          `json:"backend"` // see target.digest
+	Backend string          `json:"backend"` // see backendDigest
 	Hold    json.RawMessage `json:"hold"`    // from Lease.Detach
 }
 
 const ticketPrefix = "pawl1."
 
-// digest tells the spellings of backends apart, without showing their addresses.
-func (t target) digest() string {
-	sum := sha256.Sum256([]byte(backend.Identity(t.url, t.prefix)))
+// backendDigest tells the spellings of backends apart, without showing their addresses.
+func backendDigest(t cmdkit.Target) string {
+	sum := sha256.Sum256([]byte(backend.Identity(t.URL, t.Prefix)))
 	return hex.EncodeToString(sum[:4])
 }
 

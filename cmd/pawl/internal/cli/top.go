@@ -11,13 +11,15 @@ import (
 	"golang.org/x/term"
 
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/backend"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/cmdkit"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/exit"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/kubeconfig"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/run/process"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/top"
 	"github.com/pawl-lock/pawl/internal/command/watch"
 )
 
-func newTop(g *globals) *cobra.Command {
+func newTop(g *cmdkit.Globals) *cobra.Command {
 	var once bool
 	c := &cobra.Command{
 		Use:   "top [[NAME=]URL...]",
@@ -33,19 +35,19 @@ each one that needs a password.`,
 		RunE: func(c *cobra.Command, args []string) error {
 			ctx, stop := process.CatchContext(c.Context(), syscall.SIGINT, syscall.SIGTERM)
 			defer stop()
-			board, end, err := g.board(ctx, args)
+			board, end, err := openBoard(ctx, g, args)
 			if err != nil {
 				return err
 			}
 			defer end()
 			if once || !term.IsTerminal(int(os.Stdin.Fd())) || !term.IsTerminal(int(os.Stdout.Fd())) {
-				failed := g.awaitListing(ctx, board)
+				failed := awaitListing(ctx, g, board)
 				for _, s := range board.Backends {
 					switch st := s.State(); {
 					case st.Listed() && st.Locks.Err != nil:
-						failed = &failure{code: backendFailure(s.Name, st.Locks.Err).code}
+						failed = &exit.Failure{Code: exit.FromBackend(s.Name, st.Locks.Err).Code}
 					case st.Listed() && board.View().Counts[s] == 0:
-						g.log.note("no locks in %s", s.URL)
+						g.Log.Note("no locks in %s", s.URL)
 					}
 				}
 
@@ -66,9 +68,9 @@ each one that needs a password.`,
 	return c
 }
 
-// board watches the backends that args name, until end is called.
-func (g *globals) board(ctx context.Context, args []string) (b *watch.Board, end func(), err error) {
-	stores, err := g.stores(args)
+// openBoard watches the backends that args name, until end is called.
+func openBoard(ctx context.Context, g *cmdkit.Globals, args []string) (b *watch.Board, end func(), err error) {
+	stores, err := storesOf(g, args)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -90,30 +92,31 @@ func (g *globals) board(ctx context.Context, args []string) (b *watch.Board, end
 }
 
 // awaitListing waits until every backend has been listed once, or has failed.
-func (g *globals) awaitListing(ctx context.Context, b *watch.Board) (failed error) {
-	ctx, hide := g.showProgress(ctx)
+func awaitListing(ctx context.Context, g *cmdkit.Globals, b *watch.Board) (failed error) {
+	ctx, hide := g.ShowProgress(ctx)
 	defer hide()
 	for _, s := range b.Backends {
 		for {
 			st := s.State()
 			if st.Listed() && st.Locks.Err != nil {
-				g.log.fail(backendFailure(s.Name, st.Locks.Err))
+				f := exit.FromBackend(s.Name, st.Locks.Err)
+				g.Log.Fail(f.Text, f.Hint)
 			}
 			if st.Listed() {
 				break
 			}
 			if err := cmp.Or(st.Err, st.Locks.Err); err != nil {
-				f := backendFailure(s.Name, err)
-				g.log.fail(f) // now, since the other backends are still shown
-				failed = &failure{code: f.code}
+				f := exit.FromBackend(s.Name, err)
+				g.Log.Fail(f.Text, f.Hint) // now, since the other backends are still shown
+				failed = &exit.Failure{Code: f.Code}
 				if len(b.Backends) > 1 {
-					failed = &failure{code: exitUnavailable}
+					failed = &exit.Failure{Code: exit.Unavailable}
 				}
 				break
 			}
 			select {
 			case <-ctx.Done():
-				return &failure{code: exitUnavailable}
+				return &exit.Failure{Code: exit.Unavailable}
 			case <-time.After(10 * time.Millisecond):
 			}
 		}

@@ -1,5 +1,8 @@
-// Package console has what all commands of pawl share: filtered output, tables, a progress line, duration flags, the
-// global flags, exit codes and Ctrl-C.
+// Package console is how the commands of pawl deal with the terminal: output without passwords and control characters
+// ([Output]), messages ([Printer]), tables, a progress line, questions, duration flags, typos and Ctrl-C.
+//
+// pawl bench and pawl seckill also read the global flags ([GlobalsOf]) and report errors ([ExitError]) through it. The
+// other commands use packages cmdkit and exit for that.
 package console
 
 import (

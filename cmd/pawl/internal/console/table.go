@@ -2,6 +2,7 @@ package console
 
 import (
 	"io"
+	"strconv"
 	"strings"
 	"unicode"
 
@@ -76,4 +77,12 @@ func runeWidth(r rune) int {
 		return 2
 	}
 	return 1
+}
+
+// Field quotes s if it would not be one field of a table.
+func Field(s string) string {
+	if q := strconv.Quote(s); q != `"`+s+`"` || strings.ContainsRune(s, ' ') {
+		return q
+	}
+	return s
 }

@@ -1,4 +1,4 @@
-package cli
+package cmdkit
 
 import (
 	"context"
@@ -15,12 +15,12 @@ import (
 	"github.com/pawl-lock/pawl/internal/outcome"
 )
 
-// reader is the driver of the commands that show locks. It creates nothing in the backend, and shows one that pawl has
+// Reader is the driver of the commands that show locks. It creates nothing in the backend, and shows one that pawl has
 // never used as empty. It connects on first use, and retries on every call until that succeeds. An
 // operator's actions use a second connection, which it opens for the first of them.
-type reader struct {
-	g      *globals
-	target target
+type Reader struct {
+	g      *Globals
+	Target Target
 	unused atomic.Bool // a call found no tables or no directory
 
 	life *driverkit.Lifetime // ends with Close
@@ -32,40 +32,41 @@ type reader struct {
 	writer   driver.Driver
 }
 
-func (g *globals) newReader(t target) *reader {
-	return &reader{g: g, target: t, life: driverkit.NewLifetime(context.Background()), mu: make(chan struct{}, 1),
+// NewReader returns a reader of t. It does not connect.
+func (g *Globals) NewReader(t Target) *Reader {
+	return &Reader{g: g, Target: t, life: driverkit.NewLifetime(context.Background()), mu: make(chan struct{}, 1),
 		writerMu: make(chan struct{}, 1)}
 }
 
-// read connects to the chosen backend, for a command that only shows locks.
-func (g *globals) read(ctx context.Context) (*pawl.Client, *reader, error) {
-	t, err := g.target()
+// Read connects to the chosen backend, for a command that only shows locks.
+func (g *Globals) Read(ctx context.Context) (*pawl.Client, *Reader, error) {
+	t, err := g.Target()
 	if err != nil {
 		return nil, nil, err
 	}
-	r := g.newReader(t)
+	r := g.NewReader(t)
 	if _, err := r.connect(ctx); r.check(err) != nil {
 		return nil, nil, err
 	}
-	g.warnQuorum(r.d)
+	g.WarnQuorum(r.d)
 	return pawl.New(r), r, nil
 }
 
 // String says which backend was asked.
-func (r *reader) String() string {
+func (r *Reader) String() string {
 	if r.unused.Load() {
-		return r.target.String() + ", which pawl has not used yet"
+		return r.Target.String() + ", which pawl has not used yet"
 	}
-	return r.target.String()
+	return r.Target.String()
 }
 
-func (r *reader) connect(ctx context.Context) (driver.Inspector, error) {
+func (r *Reader) connect(ctx context.Context) (driver.Inspector, error) {
 	select {
 	case r.mu <- struct{}{}:
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}
-	if r.d != nil || r.target.cluster == nil {
+	if r.d != nil || r.Target.cluster == nil {
 		return r.connectAndUnlock(ctx)
 	}
 
@@ -86,11 +87,11 @@ func (r *reader) connect(ctx context.Context) (driver.Inspector, error) {
 }
 
 // connectAndUnlock opens the backend unless it is open, and then unlocks r.mu.
-func (r *reader) connectAndUnlock(ctx context.Context) (driver.Inspector, error) {
+func (r *Reader) connectAndUnlock(ctx context.Context) (driver.Inspector, error) {
 	defer func() { <-r.mu }()
 	if r.d == nil {
 		var err error
-		r.d, err = r.g.open(ctx, r.target, backend.OpenExisting)
+		r.d, err = r.g.Open(ctx, r.Target, backend.OpenExisting)
 		if err != nil {
 			return nil, err
 		}
@@ -103,7 +104,7 @@ func (r *reader) connectAndUnlock(ctx context.Context) (driver.Inspector, error)
 }
 
 // check returns err as the web UI and pawl top show it, or nil if it only says that the backend is unused.
-func (r *reader) check(err error) error {
+func (r *Reader) check(err error) error {
 	if backend.Unused(err) {
 		r.unused.Store(true)
 		return nil
@@ -111,7 +112,7 @@ func (r *reader) check(err error) error {
 	return console.RewordError(err)
 }
 
-func (r *reader) Inspect(ctx context.Context, name string) (driver.Record, error) {
+func (r *Reader) Inspect(ctx context.Context, name string) (driver.Record, error) {
 	in, err := r.connect(ctx)
 	if err == nil {
 		var record driver.Record
@@ -124,7 +125,7 @@ func (r *reader) Inspect(ctx context.Context, name string) (driver.Record, error
 	return driver.Record{Name: name}, r.check(err)
 }
 
-func (r *reader) List(ctx context.Context, prefix string) iter.Seq2[driver.Record, error] {
+func (r *Reader) List(ctx context.Context, prefix string) iter.Seq2[driver.Record, error] {
 	return func(yield func(driver.Record, error) bool) {
 		in, err := r.connect(ctx)
 		if err == nil {
@@ -145,15 +146,15 @@ func (r *reader) List(ctx context.Context, prefix string) iter.Seq2[driver.Recor
 	}
 }
 
-// allowName calls globals.allowName if a name is in use. A free name may be anything that the user has typed.
-func (r *reader) allowName(name string, record driver.Record) {
+// allowName calls Globals.AllowName if a name is in use. A free name may be anything that the user has typed.
+func (r *Reader) allowName(name string, record driver.Record) {
 	if len(record.Holds) > 0 || record.Waiters > 0 {
-		r.g.allowName(name)
+		r.g.AllowName(name)
 	}
 }
 
 // connectWriter returns the driver for writes.
-func (r *reader) connectWriter(ctx context.Context) (driver.Driver, error) {
+func (r *Reader) connectWriter(ctx context.Context) (driver.Driver, error) {
 	select {
 	case r.writerMu <- struct{}{}:
 		defer func() { <-r.writerMu }()
@@ -161,7 +162,7 @@ func (r *reader) connectWriter(ctx context.Context) (driver.Driver, error) {
 		return nil, outcome.NotApplied(context.Cause(ctx))
 	}
 	if r.writer == nil {
-		d, err := r.g.open(ctx, r.target, backend.Open)
+		d, err := r.g.Open(ctx, r.Target, backend.Open)
 		if err != nil {
 			return nil, outcome.NotApplied(err)
 		}
@@ -171,7 +172,7 @@ func (r *reader) connectWriter(ctx context.Context) (driver.Driver, error) {
 }
 
 // Enter serves the mutex under which an action notifies the nodes of a job.
-func (r *reader) Enter(ctx context.Context, request driver.Request) (driver.Place, error) {
+func (r *Reader) Enter(ctx context.Context, request driver.Request) (driver.Place, error) {
 	d, err := r.connectWriter(ctx)
 	if err != nil {
 		return nil, err
@@ -179,7 +180,7 @@ func (r *reader) Enter(ctx context.Context, request driver.Request) (driver.Plac
 	return d.Enter(ctx, request)
 }
 
-func (r *reader) Renew(ctx context.Context, holds []driver.Hold) []error {
+func (r *Reader) Renew(ctx context.Context, holds []driver.Hold) []error {
 	d, err := r.connectWriter(ctx)
 	if err != nil {
 		return slices.Repeat([]error{err}, len(holds))
@@ -188,7 +189,7 @@ func (r *reader) Renew(ctx context.Context, holds []driver.Hold) []error {
 }
 
 // Release also force-releases the hold of another process.
-func (r *reader) Release(ctx context.Context, h driver.Hold, end driver.End) error {
+func (r *Reader) Release(ctx context.Context, h driver.Hold, end driver.End) error {
 	d, err := r.connectWriter(ctx)
 	if err != nil {
 		return err
@@ -196,7 +197,7 @@ func (r *reader) Release(ctx context.Context, h driver.Hold, end driver.End) err
 	return d.Release(ctx, h, end)
 }
 
-func (r *reader) Close() (err error) {
+func (r *Reader) Close() (err error) {
 	r.life.End()
 	r.mu <- struct{}{}
 	r.writerMu <- struct{}{}

@@ -1,6 +1,6 @@
 //go:build unix
 
-package cli
+package cmdkit
 
 import (
 	"context"
@@ -16,7 +16,7 @@ import (
 
 // slowLogin returns a reader of a cluster whose credential plugin waits for the file "done" in dir, after a first
 // request has ended during that wait. Each run of the plugin adds a byte to the file "runs".
-func slowLogin(t *testing.T) (r *reader, dir string) {
+func slowLogin(t *testing.T) (r *Reader, dir string) {
 	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "{}") }))
 	t.Cleanup(server.Close)
 	dir = t.TempDir()
@@ -29,12 +29,12 @@ users: [{name: u, user: {exec: {command: sh, args: [-c, %q, %q]}}}]`, server.URL
 	if err != nil {
 		t.Fatal(err)
 	}
-	g := &globals{timeout: time.Minute}
+	g := &Globals{Timeout: time.Minute}
 	target, err := g.newTarget("kubernetes://jobs?kubeconfig="+file, "--backend")
 	if err != nil {
 		t.Fatal(err)
 	}
-	r = g.newReader(target)
+	r = g.NewReader(target)
 
 	poll, cancel := context.WithCancel(t.Context())
 	defer cancel()

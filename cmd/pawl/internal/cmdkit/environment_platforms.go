@@ -1,4 +1,4 @@
-package cli
+package cmdkit
 
 import (
 	"os"
@@ -46,7 +46,8 @@ func isTrue(value string) bool {
 	return !slices.Contains([]string{"", "0", "false"}, strings.ToLower(value))
 }
 
-// PlatformVariables returns the environment variables that show a container platform or a CI system.
+// PlatformVariables returns the environment variables that show a container platform or a CI system. Tests unset them,
+// so that they can use the default backend in CI.
 func PlatformVariables() (names []string) {
 	for _, p := range platforms {
 		names = append(names, p.variables...)

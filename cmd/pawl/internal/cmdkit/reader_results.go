@@ -1,4 +1,4 @@
-package cli
+package cmdkit
 
 import (
 	"context"
@@ -9,10 +9,10 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 )
 
-var _ driver.ResultStore = (*reader)(nil)
+var _ driver.ResultStore = (*Reader)(nil)
 
 // results connects to the backend's stored results, which include the history of jobs.
-func (r *reader) results(ctx context.Context) (driver.ResultStore, error) {
+func (r *Reader) results(ctx context.Context) (driver.ResultStore, error) {
 	in, err := r.connect(ctx)
 	if err != nil {
 		return nil, err
@@ -24,20 +24,20 @@ func (r *reader) results(ctx context.Context) (driver.ResultStore, error) {
 	return store, nil
 }
 
-func (r *reader) Result(ctx context.Context, name string) (result driver.Result, err error) {
+func (r *Reader) Result(ctx context.Context, name string) (result driver.Result, err error) {
 	store, err := r.results(ctx)
 	if err == nil {
 		result, err = store.Result(ctx, name)
 	}
 	if err == nil {
-		r.g.allowName(name)
+		r.g.AllowName(name)
 	} else if r.check(err) == nil {
 		return driver.Result{}, driver.ErrNotHeld
 	}
 	return result, r.check(err)
 }
 
-func (r *reader) ListResults(ctx context.Context, prefix string) iter.Seq2[driver.Result, error] {
+func (r *Reader) ListResults(ctx context.Context, prefix string) iter.Seq2[driver.Result, error] {
 	return func(yield func(driver.Result, error) bool) {
 		store, err := r.results(ctx)
 		if err == nil {
@@ -46,7 +46,7 @@ func (r *reader) ListResults(ctx context.Context, prefix string) iter.Seq2[drive
 				if err != nil {
 					break
 				}
-				r.g.allowName(result.Name)
+				r.g.AllowName(result.Name)
 				if !yield(result, nil) {
 					break
 				}
@@ -58,15 +58,15 @@ func (r *reader) ListResults(ctx context.Context, prefix string) iter.Seq2[drive
 	}
 }
 
-func (r *reader) DeleteResult(ctx context.Context, result driver.Result) error {
+func (r *Reader) DeleteResult(ctx context.Context, result driver.Result) error {
 	return r.write(ctx, func(store driver.ResultStore) error { return store.DeleteResult(ctx, result) })
 }
 
-func (r *reader) PutResult(ctx context.Context, name string, value []byte, keep time.Duration) error {
+func (r *Reader) PutResult(ctx context.Context, name string, value []byte, keep time.Duration) error {
 	return r.write(ctx, func(store driver.ResultStore) error { return store.PutResult(ctx, name, value, keep) })
 }
 
-func (r *reader) write(ctx context.Context, change func(driver.ResultStore) error) error {
+func (r *Reader) write(ctx context.Context, change func(driver.ResultStore) error) error {
 	d, err := r.connectWriter(ctx)
 	if err != nil {
 		return err

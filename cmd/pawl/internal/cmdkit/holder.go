@@ -1,9 +1,10 @@
-package cli
+package cmdkit
 
 import (
 	"fmt"
+	"os"
+	"os/user"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/pawl-lock/pawl"
@@ -11,20 +12,20 @@ import (
 	"github.com/pawl-lock/pawl/internal/command/watch"
 )
 
-// describeHolder says who h is.
-func describeHolder(h pawl.Holder) string {
+// DescribeHolder says who h is.
+func DescribeHolder(h pawl.Holder) string {
 	if watch.Kept(h) {
 		return "a minimum hold (its command has ended)"
 	}
 	return h.String()
 }
 
-// heldBy describes the first of some holders, and counts the others.
-func heldBy(holders []pawl.Holder) string {
+// HeldBy describes the first of some holders, and counts the others.
+func HeldBy(holders []pawl.Holder) string {
 	h := holders[0]
-	s := "held by " + describeHolder(h)
+	s := "held by " + DescribeHolder(h)
 	if !h.Since.IsZero() && !watch.Kept(h) {
-		s += " for " + age(h)
+		s += " for " + Age(h)
 	}
 	switch {
 	case h.Remaining > 0 && watch.Kept(h):
@@ -43,20 +44,21 @@ func heldBy(holders []pawl.Holder) string {
 	return s
 }
 
-func age(h pawl.Holder) string { return console.Short(max(0, time.Since(h.Since)).Round(time.Second)) }
+// Age returns for how long h has held its lock, in whole seconds.
+func Age(h pawl.Holder) string { return console.Short(max(0, time.Since(h.Since)).Round(time.Second)) }
 
-// tokenOrID returns what identifies a hold among those of its lock.
-func tokenOrID(h pawl.Holder) string {
+// TokenOrID returns what identifies a hold among those of its lock.
+func TokenOrID(h pawl.Holder) string {
 	if h.Token == 0 {
 		return h.ID
 	}
 	return strconv.FormatInt(h.Token, 10)
 }
 
-// field quotes s if it would not be one field of a table.
-func field(s string) string {
-	if q := strconv.Quote(s); q != `"`+s+`"` || strings.ContainsRune(s, ' ') {
-		return q
+// Login returns the name of the current user.
+func Login() string {
+	if u, err := user.Current(); err == nil && u.Username != "" {
+		return u.Username
 	}
-	return s
+	return "uid " + strconv.Itoa(os.Getuid())
 }
