@@ -7,6 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/cmdkit"
 )
 
 // Manual returns the command tree in the form that the generator of manual pages needs. It must not be executed.
@@ -14,7 +16,7 @@ func Manual() *cobra.Command {
 	root := Root()
 	root.PersistentFlags().VisitAll(describeValue)
 	for _, c := range root.Commands() {
-		if notes := c.Annotations[Notes]; notes != "" { // a table, to be kept as it is
+		if notes := c.Annotations[cmdkit.Notes]; notes != "" { // a table, to be kept as it is
 			c.Long += "\n" + strings.ReplaceAll(notes, "\n", "\n    ")
 		}
 		c.LocalFlags().VisitAll(describeValue)

@@ -67,3 +67,6 @@ func (g *Globals) Start(c *cobra.Command) error {
 	}
 	return nil
 }
+
+// Notes is the key of the annotation with the help text that follows a command's flags. The manual pages include it.
+const Notes = "notes"

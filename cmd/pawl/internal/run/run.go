@@ -1,4 +1,4 @@
-package cli
+package run
 
 import (
 	"fmt"
@@ -45,7 +45,8 @@ type runOptions struct {
 // minTTL leaves time to start and to kill a process on a busy machine.
 const minTTL = 100 * time.Millisecond
 
-func newRun(g *cmdkit.Globals) *cobra.Command {
+// Command returns pawl run.
+func Command(g *cmdkit.Globals) *cobra.Command {
 	o := &runOptions{request: request{g: g}}
 	c := &cobra.Command{
 		Use:   "run [flags] NAME [--] COMMAND [ARGUMENT...]",
@@ -67,7 +68,7 @@ A pawl run inside COMMAND with the same backend and NAME joins the lock.`,
   pawl run -w 30 deploy -- make deploy                   # wait 30 s at most
   pawl run -c 'cd /srv && git pull && make' deploy       # through a shell`,
 		SuggestFor:            []string{"lock", "flock", "exec"},
-		Annotations:           map[string]string{Notes: runNotes},
+		Annotations:           map[string]string{cmdkit.Notes: runNotes},
 		DisableFlagsInUseLine: true,
 		Args:                  cobra.ArbitraryArgs,
 		RunE: func(c *cobra.Command, args []string) error {
@@ -88,7 +89,7 @@ A pawl run inside COMMAND with the same backend and NAME joins the lock.`,
 	help := c.UsageFunc()
 	c.SetUsageFunc(func(c *cobra.Command) error { // a template would keep every method of every type in the program
 		err := help(c)
-		fmt.Fprint(c.OutOrStderr(), c.Annotations[Notes])
+		fmt.Fprint(c.OutOrStderr(), c.Annotations[cmdkit.Notes])
 		return err
 	})
 	o.addFlags(c.Flags())
