@@ -1,4 +1,4 @@
-package cli
+package jobs
 
 import (
 	"cmp"
@@ -22,7 +22,8 @@ import (
 	"github.com/pawl-lock/pawl/internal/command/watch"
 )
 
-func newJobs(g *cmdkit.Globals) *cobra.Command {
+// Command returns pawl jobs.
+func Command(g *cmdkit.Globals) *cobra.Command {
 	var asJSON, attentionOnly bool
 	var actions actionFlags
 	c := &cobra.Command{
