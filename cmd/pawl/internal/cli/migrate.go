@@ -1,18 +1,14 @@
 package cli
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
 
 	"github.com/spf13/cobra"
 
-	"github.com/pawl-lock/pawl/cmd/pawl/internal/backend"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/cmdkit"
-	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/exit"
-	"github.com/pawl-lock/pawl/internal/drivers/checkup"
 	"github.com/pawl-lock/pawl/internal/drivers/migration"
 )
 
@@ -94,24 +90,4 @@ func reportMigration(out io.Writer, verb string, entries, backups map[migration.
 			"and their work can run again"}
 	}
 	return nil
-}
-
-// examineMigration fails if a dry run finds anything to migrate. Other checks report a backend that cannot be read.
-func examineMigration(ctx context.Context, g *cmdkit.Globals, l *checkup.List, t cmdkit.Target) {
-	ctx, stop := context.WithCancel(ctx)
-	defer stop()
-	found := false
-	const dryRun = true
-	err := g.Migrate(ctx, t, dryRun, func(i migration.Item) {
-		if i.State != migration.Present {
-			found = true
-			stop()
-		}
-	})
-	if found {
-		l.Fail("migration", "stop the processes that have written it, and run pawl migrate with the same backend and prefix",
-			"this backend has data in stored format 1, which this version does not read")
-	} else if errors.Is(err, backend.ErrOldDatabase) {
-		l.Fail("migration", "repair the file and run pawl migrate, or delete it", "%s", console.OneLine(err.Error()))
-	}
 }

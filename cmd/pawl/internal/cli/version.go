@@ -36,3 +36,11 @@ func printVersion(w io.Writer) error {
 		runtime.Version(), strings.Join(backend.Schemes(), " "))
 	return err
 }
+
+// versionLine returns the first line of pawl version.
+func versionLine() string {
+	var b strings.Builder
+	printVersion(&b) // A Builder does not fail.
+	line, _, _ := strings.Cut(b.String(), "\n")
+	return line
+}

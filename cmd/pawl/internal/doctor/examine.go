@@ -1,7 +1,6 @@
-package cli
+package doctor
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -9,74 +8,14 @@ import (
 	"strings"
 	"time"
 
-	"github.com/spf13/cobra"
-
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/backend"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/cmdkit"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
-	"github.com/pawl-lock/pawl/cmd/pawl/internal/exit"
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/callctx"
 	"github.com/pawl-lock/pawl/internal/drivers/checkup"
+	"github.com/pawl-lock/pawl/internal/drivers/migration"
 )
-
-func newDoctor(g *cmdkit.Globals) *cobra.Command {
-	var asJSON, strict, exercises bool
-	ttl := 30 * time.Second
-	c := &cobra.Command{
-		Use:   "doctor [URL]",
-		Short: "Check whether a backend is safe and fast enough for locks",
-		Long: `Check the configuration of the backend at URL (default: that of --backend). Each
-finding is ok, a warning (a rare event breaks locks) or a failure, with its reason
-and a fix. No lock is changed. On S3, it writes small probe objects. A fault that
-only a write reveals, such as a missing privilege, needs --exercise.
-
-With --exercise, several clients then try every kind of lock, on random names that
-begin with pawl-doctor-. That takes at most a minute, needs the privileges of
-an application, and is safe beside other locks. A check that cannot be finished,
-as on a slow server, is skipped, which counts as a warning.
-
-Exit code 0: no failure; 1: a warning, with --strict; 2: a failure.`,
-		Example: "  pawl doctor redis://localhost:6379\n  pawl doctor --exercise\n  pawl doctor --strict --json",
-		Args:    cobra.MaximumNArgs(1),
-		RunE: func(c *cobra.Command, args []string) error {
-			targets, err := g.Targets(args)
-			if err != nil {
-				return err
-			}
-			t := targets[0]
-			if ttl < 6*time.Millisecond {
-				return exit.Usagef("--ttl must be at least 6ms")
-			}
-			out := &doctorOutput{w: c.OutOrStdout(), asJSON: asJSON, store: backend.Redact(t.URL)}
-			found, examined := examine(c.Context(), g, t, ttl)
-			out.add(found...)
-			var interruption error
-			switch {
-			case exercises:
-				interruption = runExercise(c.Context(), g, examined, out)
-			case examined.obstacle == "" && !asJSON:
-				g.Log.Note("this has checked the settings only: add --exercise to try the locks too")
-			}
-			if err := cmp.Or(out.finish(), interruption); err != nil {
-				return err
-			}
-			switch worst := out.worst(); {
-			case worst == driver.Failure:
-				return &exit.Failure{Code: 2}
-			case worst == driver.Warning && strict:
-				return &exit.Failure{Code: 1}
-			}
-			return nil
-		},
-	}
-	f := c.Flags()
-	f.BoolVar(&exercises, "exercise", false, "also acquire and release locks, to see whether they work")
-	f.BoolVar(&asJSON, "json", false, "print a JSON object")
-	f.BoolVar(&strict, "strict", false, "exit with 1 if there is a warning")
-	f.Var((*console.Duration)(&ttl), "ttl", "the `TTL` of your locks")
-	return c
-}
 
 // examined is what the exercise needs to know about a backend.
 type examined struct {
@@ -231,4 +170,24 @@ func examineLeftovers(ctx context.Context, g *cmdkit.Globals, l *checkup.List, i
 	l.Warn("leftovers", "find the holder with pawl inspect, and force-release a dead one with pawl unlock; "+
 		"first check that its key is not an application's data",
 		"%d of %d locks have no TTL, and stay held if their holder dies: %s", len(left), n, names)
+}
+
+// examineMigration fails if a dry run finds anything to migrate. Other checks report a backend that cannot be read.
+func examineMigration(ctx context.Context, g *cmdkit.Globals, l *checkup.List, t cmdkit.Target) {
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	found := false
+	const dryRun = true
+	err := g.Migrate(ctx, t, dryRun, func(i migration.Item) {
+		if i.State != migration.Present {
+			found = true
+			stop()
+		}
+	})
+	if found {
+		l.Fail("migration", "stop the processes that have written it, and run pawl migrate with the same backend and prefix",
+			"this backend has data in stored format 1, which this version does not read")
+	} else if errors.Is(err, backend.ErrOldDatabase) {
+		l.Fail("migration", "repair the file and run pawl migrate, or delete it", "%s", console.OneLine(err.Error()))
+	}
 }

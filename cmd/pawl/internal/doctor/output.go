@@ -1,4 +1,4 @@
-package cli
+package doctor
 
 import (
 	"cmp"
@@ -10,19 +10,20 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 )
 
-// doctorOutput prints text as results arrive, or one JSON object at the end.
-type doctorOutput struct {
-	w      io.Writer
-	asJSON bool
-	store  string
+// output prints text as results arrive, or one JSON object at the end.
+type output struct {
+	w       io.Writer
+	asJSON  bool
+	store   string
+	version string // of the program
 
 	findings []driver.Finding
 	exercise *exerciseJSON // nil: no lock was tried
 	err      error         // of the first write that failed
 }
 
-// doctorLine is a finding, or the result of a check of the exercise.
-type doctorLine struct {
+// outputLine is a finding, or the result of a check of the exercise.
+type outputLine struct {
 	Check  string   `json:"check"`
 	Level  string   `json:"level"`
 	Why    string   `json:"why"`
@@ -30,12 +31,12 @@ type doctorLine struct {
 	Log    []string `json:"log,omitempty"`
 }
 
-func lineOf(f driver.Finding) doctorLine {
-	return doctorLine{Check: f.Check, Level: f.Level.String(), Why: console.Reword(f.Why),
+func lineOf(f driver.Finding) outputLine {
+	return outputLine{Check: f.Check, Level: f.Level.String(), Why: console.Reword(f.Why),
 		Remedy: console.Reword(f.Remedy)}
 }
 
-func (o *doctorOutput) add(found ...driver.Finding) {
+func (o *output) add(found ...driver.Finding) {
 	o.findings = append(o.findings, found...)
 	for _, f := range found {
 		o.print(lineOf(f))
@@ -43,7 +44,7 @@ func (o *doctorOutput) add(found ...driver.Finding) {
 }
 
 // print does nothing if the output is JSON.
-func (o *doctorOutput) print(l doctorLine) {
+func (o *output) print(l outputLine) {
 	if o.asJSON {
 		return
 	}
@@ -56,22 +57,22 @@ func (o *doctorOutput) print(l doctorLine) {
 }
 
 // finish prints the JSON object, and returns the first error of any write.
-func (o *doctorOutput) finish() error {
+func (o *output) finish() error {
 	if !o.asJSON {
 		return o.err
 	}
-	lines := make([]doctorLine, len(o.findings))
+	lines := make([]outputLine, len(o.findings))
 	for i, f := range o.findings {
 		lines[i] = lineOf(f)
 	}
 	return json.NewEncoder(console.JSONWriter{Writer: o.w}).Encode(struct {
 		Store    string        `json:"store"`
-		Findings []doctorLine  `json:"findings"`
+		Findings []outputLine  `json:"findings"`
 		Exercise *exerciseJSON `json:"exercise,omitempty"`
 	}{o.store, lines, o.exercise})
 }
 
-func (o *doctorOutput) worst() (level driver.Level) {
+func (o *output) worst() (level driver.Level) {
 	for _, f := range o.findings {
 		level = max(level, f.Level)
 	}

@@ -1,4 +1,4 @@
-package cli
+package doctor
 
 import (
 	"context"
@@ -26,7 +26,7 @@ import (
 // exerciseJSON has the details of an exercise. Its summary is among the findings.
 type exerciseJSON struct {
 	Version string         `json:"version"`
-	Checks  []doctorLine   `json:"checks"`
+	Checks  []outputLine   `json:"checks"`
 	Names   []string       `json:"names"`
 	Left    []leftoverJSON `json:"left"`
 }
@@ -38,7 +38,7 @@ type leftoverJSON struct {
 }
 
 // runExercise tries the locks of a backend. It returns an error only after a signal.
-func runExercise(ctx context.Context, g *cmdkit.Globals, e examined, out *doctorOutput) error {
+func runExercise(ctx context.Context, g *cmdkit.Globals, e examined, out *output) error {
 	ctx, stop := console.Interruptible(ctx)
 	defer stop()
 	tryLocks(ctx, g, e, out)
@@ -49,7 +49,7 @@ func runExercise(ctx context.Context, g *cmdkit.Globals, e examined, out *doctor
 }
 
 // tryLocks prints the checks as they end, and then the findings that sum them up.
-func tryLocks(ctx context.Context, g *cmdkit.Globals, e examined, out *doctorOutput) {
+func tryLocks(ctx context.Context, g *cmdkit.Globals, e examined, out *output) {
 	var l checkup.List
 	const remedy = "correct that, and run this again"
 	if e.obstacle != "" {
@@ -75,9 +75,9 @@ func tryLocks(ctx context.Context, g *cmdkit.Globals, e examined, out *doctorOut
 		o.Drivers[i] = d
 	}
 
-	details := &exerciseJSON{Version: versionLine(), Names: []string{}, Left: []leftoverJSON{}}
+	details := &exerciseJSON{Version: out.version, Names: []string{}, Left: []leftoverJSON{}}
 	o.Finished = func(r exercise.Result) {
-		line := doctorLine{Check: r.Check, Level: r.Outcome.String(), Why: r.Why, Log: r.Log}
+		line := outputLine{Check: r.Check, Level: r.Outcome.String(), Why: r.Why, Log: r.Log}
 		details.Checks = append(details.Checks, line)
 		g.Log.ClearStatus()
 		out.print(line)
@@ -112,13 +112,6 @@ func openClient(ctx context.Context, g *cmdkit.Globals, e examined, first driver
 		return nil, errors.New("the configuration now selects another backend")
 	}
 	return d, nil
-}
-
-func versionLine() string {
-	var b strings.Builder
-	printVersion(&b) // A Builder does not fail.
-	line, _, _ := strings.Cut(b.String(), "\n")
-	return line
 }
 
 // skewOf returns the parameter skew of Kubernetes and S3, or 0.
