@@ -12,8 +12,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/doctor/exercise"
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/command/exercise"
 	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/internal/tests/broken"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
