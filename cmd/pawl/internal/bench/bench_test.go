@@ -28,14 +28,6 @@ func TestMedians(t *testing.T) {
 		r.P50 != nil {
 		t.Errorf("%+v", r)
 	}
-	var o Result
-	o.fill([]sample{{"cycles_per_s": 3}, {"cycles_per_s": 1}, {"cycles_per_s": 0}})
-	if mid, low, high, ok := Ratio(&r, &o, "cycles_per_s", 0.5); !ok || mid != 3 || low != 1 || high != 8 {
-		t.Errorf("ratio %v, from %v to %v, %v: want that of each round: 3, 1 and 8", mid, low, high, ok)
-	}
-	if _, _, _, ok := Ratio(&r, nil, "cycles_per_s", 0); ok {
-		t.Error("a ratio to nothing")
-	}
 }
 
 // TestJSON: the names of fields are a promise.

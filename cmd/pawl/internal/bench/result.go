@@ -37,8 +37,6 @@ type Result struct {
 	Spread map[string][2]float64 `json:"spread"` // the lowest and the highest of the rounds, by field
 	Rounds int                   `json:"rounds"`
 	Error  string                `json:"error,omitempty"` // why rounds are missing
-
-	samples []sample // the rounds, in order
 }
 
 // fields returns the measures by their name in JSON.
@@ -69,7 +67,7 @@ func (r *Result) Get(name string) (float64, bool) {
 
 // fill sets the medians of the rounds.
 func (r *Result) fill(rounds []sample) {
-	r.Rounds, r.samples = len(rounds), rounds
+	r.Rounds = len(rounds)
 	r.Spread = map[string][2]float64{}
 	for name, f := range r.fields() {
 		var xs []float64
@@ -86,28 +84,6 @@ func (r *Result) fill(rounds []sample) {
 		*f = &mid
 		r.Spread[name] = [2]float64{xs[0], xs[len(xs)-1]}
 	}
-}
-
-// Ratio is a measure of a to that of b: the median, the lowest and the highest over the rounds, each of which is
-// compared with the other one's of the same number. A rate of b that is zero counts as one cycle in the time of a
-// round, least. ok is false if one of them is not known.
-func Ratio(a, b *Result, field string, least float64) (mid, low, high float64, ok bool) {
-	if a == nil || b == nil {
-		return 0, 0, 0, false
-	}
-	var xs []float64
-	for i := range min(len(a.samples), len(b.samples)) {
-		x, ok1 := a.samples[i][field]
-		y, ok2 := b.samples[i][field]
-		if ok1 && ok2 {
-			xs = append(xs, x/max(y, least))
-		}
-	}
-	if len(xs) == 0 {
-		return 0, 0, 0, false
-	}
-	slices.Sort(xs)
-	return (xs[(len(xs)-1)/2] + xs[len(xs)/2]) / 2, xs[0], xs[len(xs)-1], true
 }
 
 // Find returns the result of a client in a case, or nil.

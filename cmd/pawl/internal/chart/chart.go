@@ -1,5 +1,4 @@
-// Package chart draws what was measured, as pictures (SVG) that need no script: bars side by side, and curves of things
-// that grow.
+// Package chart draws what was measured, as bars in a picture (SVG) that needs no script.
 package chart
 
 import (
@@ -12,14 +11,13 @@ import (
 
 // The colors of series.
 const (
-	Blue   = "#3b78c2"
-	Amber  = "#e0a030"
-	Green  = "#2a9d62"
-	Red    = "#d64541"
-	Violet = "#8e5bb5"
+	Blue  = "#3b78c2"
+	Amber = "#e0a030"
+	Green = "#2a9d62"
+	Red   = "#d64541"
 )
 
-// Series is one measure: a value for each label. A curve skips a value that is not above 0.
+// Series is one measure: a value for each label.
 type Series struct {
 	Name, Color string
 	Values      []float64
@@ -83,38 +81,6 @@ func scale(high float64) (step float64, steps int) {
 		step = max(step, 1) // most values are counts
 	}
 	return step, int(math.Ceil(high / step))
-}
-
-// Curves draws how the series grow with the numbers below them. Both axes are logarithmic if those numbers are powers.
-func Curves(title, axis string, at []int, series ...Series) ([]byte, error) {
-	high := 0.0
-	rows := values(series)
-	for _, row := range rows {
-		for i, v := range row {
-			row[i] = charts.GetNullValue()
-			if v > 0 {
-				row[i] = math.Log10(v)
-				high = max(high, row[i])
-			}
-		}
-	}
-	opt := charts.NewLineChartOptionWithData(rows)
-	opt.Theme = theme(series)
-	opt.Title = charts.TitleOption{Text: title}
-	opt.XAxis = charts.XAxisOption{Title: axis}
-	for _, n := range at {
-		opt.XAxis.Labels = append(opt.XAxis.Labels, strconv.Itoa(n))
-	}
-	top := math.Ceil(high)
-	opt.YAxis = []charts.YAxisOption{{Min: new(0.0), Max: &top, LabelCount: int(top) + 1,
-		ValueFormatter: func(v float64) string { return number(math.Pow(10, v)) }}}
-	opt.Legend = legend(series)
-	opt.Legend.Offset = charts.OffsetStr{Top: "28"}
-	p := charts.NewPainter(charts.PainterOptions{OutputFormat: charts.ChartOutputSVG, Width: 800, Height: 480})
-	if err := p.LineChart(opt); err != nil {
-		return nil, err
-	}
-	return p.Bytes()
 }
 
 // number formats a label, without the rounding errors of computing it.

@@ -8,35 +8,25 @@ import (
 	"testing"
 )
 
-// Both pictures are well-formed, and name what they show.
-func TestPictures(t *testing.T) {
+// The picture is well-formed, and names what it shows.
+func TestBars(t *testing.T) {
 	bars, err := Bars("orders", []string{"lock", "no-lock"}, true,
 		Series{"within the stock", Green, []float64{100, 100}}, Series{"oversold", Red, []float64{0, 57}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	curves, err := Curves("One key", "goroutines", []int{1, 10, 100},
-		Series{"cycles/s", Blue, []float64{3000, 0, 400_000}}, Series{"p99 in µs", Amber, []float64{400, 500, 600}})
-	if err != nil {
-		t.Fatal(err)
+	if dir := os.Getenv("CHART_DIR"); dir != "" { // to look at it
+		os.WriteFile(dir+"/bars.svg", bars, 0o644)
 	}
-	for _, c := range []struct {
-		name, text string
-		picture    []byte
-	}{{"bars", "oversold", bars}, {"curves", "p99 in µs", curves}} {
-		if dir := os.Getenv("CHART_DIR"); dir != "" { // to look at them
-			os.WriteFile(dir+"/"+c.name+".svg", c.picture, 0o644)
-		}
-		if !bytes.Contains(c.picture, []byte(c.text)) {
-			t.Errorf("%s: no %q in it", c.name, c.text)
-		}
-		d := xml.NewDecoder(bytes.NewReader(c.picture))
-		for {
-			if _, err := d.Token(); err == io.EOF {
-				break
-			} else if err != nil {
-				t.Fatalf("%s: %v", c.name, err)
-			}
+	if !bytes.Contains(bars, []byte("oversold")) {
+		t.Error(`no "oversold" in it`)
+	}
+	d := xml.NewDecoder(bytes.NewReader(bars))
+	for {
+		if _, err := d.Token(); err == io.EOF {
+			break
+		} else if err != nil {
+			t.Fatal(err)
 		}
 	}
 }
