@@ -27,7 +27,7 @@ func (g *Globals) CheckName(name string) error {
 	return g.CheckKey("NAME", name)
 }
 
-// CheckNameToAcquire is checkName for a command that would work beside the holder of the name that was meant. afterDash
+// CheckNameToAcquire is CheckName for a command that would work beside the holder of the name that was meant. afterDash
 // says that -- precedes the name.
 func (g *Globals) CheckNameToAcquire(name string, afterDash bool) error {
 	if strings.HasSuffix(name, "\r") && !afterDash {

@@ -49,7 +49,7 @@ func (p *Printer) Detail(format string, args ...any) {
 	}
 }
 
-// DetailOrTerminal is detail, and note on a terminal. It explains to a person what cron must not mail.
+// DetailOrTerminal is Detail, and Note on a terminal. It explains to a person what cron must not mail.
 func (p *Printer) DetailOrTerminal(format string, args ...any) {
 	if f, ok := p.Out.Raw.(*os.File); ok && term.IsTerminal(int(f.Fd())) && !p.Verbose {
 		p.Note(format, args...)
@@ -65,7 +65,7 @@ func (p *Printer) SetStatus(text string) {
 	p.status = true
 }
 
-// ClearStatus erases the line of setStatus.
+// ClearStatus erases the line of SetStatus.
 func (p *Printer) ClearStatus() {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -151,7 +151,8 @@ func (o *actionFlags) describeTick(c *jobChange, r pawl.JobRun) string {
 
 // noteRemaining tells the user what an action has not covered. command is "job" or "jobs", and operand is the one that it
 // got.
-func (o *actionFlags) noteRemaining(g *cmdkit.Globals, t cmdkit.Target, jobs []watch.Job, changes []jobChange, command, operand string) {
+func (o *actionFlags) noteRemaining(g *cmdkit.Globals, t cmdkit.Target, jobs []watch.Job, changes []jobChange,
+	command, operand string) {
 	selected := map[*watch.Job][]pawl.JobRun{}
 	for _, c := range changes {
 		selected[c.job] = c.ticks
@@ -188,7 +189,8 @@ func (o *actionFlags) noteRemaining(g *cmdkit.Globals, t cmdkit.Target, jobs []w
 	case o.all && o.attempt == nil:
 		g.Log.Note("outstanding ticks that this leaves alone, because a node may have run them: %d. Name them with --tick", alone)
 	default:
-		g.Log.Print(slog.LevelWarn, fmt.Sprintf("outstanding ticks that this leaves alone: %d. To rerun them, run%s:", alone, cmdkit.PasswordNote(t)),
+		g.Log.Print(slog.LevelWarn, fmt.Sprintf("outstanding ticks that this leaves alone: %d. To rerun them, run%s:", alone,
+			cmdkit.PasswordNote(t)),
 			strings.TrimRight(fmt.Sprintf("  pawl %s %s --rerun --all %s", command, t.Flags(), operand), " "))
 	}
 }

@@ -41,7 +41,8 @@ type rerunWait struct {
 }
 
 // awaitReruns blocks until the reruns of changes have ended, and prints those that have not succeeded.
-func (o *actionFlags) awaitReruns(ctx context.Context, out io.Writer, g *cmdkit.Globals, locks *pawl.Client, t cmdkit.Target, changes []jobChange) error {
+func (o *actionFlags) awaitReruns(ctx context.Context, out io.Writer, g *cmdkit.Globals, locks *pawl.Client, t cmdkit.Target,
+	changes []jobChange) error {
 	w, total := &rerunWait{locks: locks}, 0
 	var pending []jobChange
 	for _, c := range changes {

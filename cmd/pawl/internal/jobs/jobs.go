@@ -96,7 +96,8 @@ exits with 2 if a job has refused a tick that needs its rerun.`,
 }
 
 // readJobs returns the jobs that could be read, also together with an error.
-func readJobs(ctx context.Context, g *cmdkit.Globals, locks *pawl.Client, r *cmdkit.Reader, prefix string) (jobs []watch.Job, failure error) {
+func readJobs(ctx context.Context, g *cmdkit.Globals, locks *pawl.Client, r *cmdkit.Reader,
+	prefix string) (jobs []watch.Job, failure error) {
 	ctx, stop := g.Listing(ctx)
 	defer stop()
 	for history, err := range locks.Jobs(ctx, prefix) {

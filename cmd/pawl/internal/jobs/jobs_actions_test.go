@@ -134,7 +134,8 @@ func (h *hourlyJobs) jobs(args string, code int, patterns ...string) {
 		h.t.Fatal(err)
 	}
 
-	g := &cmdkit.Globals{Timeout: 10 * time.Second, Log: console.Printer{Out: console.Output{Raw: &out, Redactor: console.NewRedactor()}}}
+	g := &cmdkit.Globals{Timeout: 10 * time.Second,
+		Log: console.Printer{Out: console.Output{Raw: &out, Redactor: console.NewRedactor()}}}
 	r := &cmdkit.Reader{Target: cmdkit.Target{URL: "mem:"}}
 	jobs, err := readJobs(h.t.Context(), g, h.locks, r, "job")
 	if err != nil {
