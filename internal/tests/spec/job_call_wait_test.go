@@ -11,6 +11,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/scheduler/history"
 	"github.com/pawl-lock/pawl/internal/scheduler/jobname"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/memlock"
@@ -139,6 +140,44 @@ func TestCallWaitsOnlyForAHoldBackThatEndsBeforeItsDeadline(t *testing.T) {
 			want(t, "the wait", time.Since(start), c.took)
 		})
 	}
+}
+
+func TestCallWhoseDeadlinePassesWhileItIsBlockedNamesItsJob(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		_, err := f.observer.Mutex("job").Lock(t.Context())
+		wantIs(t, err, nil)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		err = f.addIdle().locks.Schedule("job", time.Hour).RunTick(ctx, f.epoch, time.Minute, nothing)
+		want(t, "the error", errText(err), `pawl: schedule "job": context deadline exceeded`)
+	})
+}
+
+func TestCallFindsTheRerunOfItsTickClaimed(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		wantIs(t, f.call(pawl.ScheduleOptions{}, 0, failJob), errNoPaper)
+		wantIs(t, f.rerun(0, 1), nil)
+		go pawl.Once(t.Context(), f.observer, jobname.OfClaim("job", f.epoch, 2), day, func(ctx context.Context) (int, error) {
+			return 0, hangs(ctx)
+		})
+		f.until("1s")
+		f.wantRefusal(pawl.ScheduleOptions{}, 0, pawl.TickRunning)
+	})
+}
+
+// The call has waited for the history, and not for the run, which had ended before it.
+func TestCallRetriesAFailureWhoseOutcomeIsStoredLate(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		wantIs(t, f.call(pawl.ScheduleOptions{}, 0, failJob), errNoPaper)
+		var failed history.Run
+		f.rewriteHistory(func(h *history.History) {
+			failed = *h.Last
+			h.Last.Outcome, h.Last.Retryable = history.Died, false
+		})
+		time.AfterFunc(time.Second, func() { f.rewriteHistory(func(h *history.History) { h.Last = &failed }) })
+		wantIs(t, f.call(pawl.ScheduleOptions{Retries: 1}, 0, succeed), nil)
+		want(t, "it has waited", time.Since(f.epoch) >= time.Second, true)
+	})
 }
 
 // useAllSlots lets eight other jobs of p wait 1.9 s for a response.

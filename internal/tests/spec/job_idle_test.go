@@ -212,3 +212,40 @@ func TestNodeServesALaterRerunOfATickWhoseRerunItHasFoundRecorded(t *testing.T) 
 		wantCalls(t, calls, 2)
 	})
 }
+
+func TestOnlyAFailureOfAPlannedPollIsLogged(t *testing.T) {
+	for situation, arrange := range map[string]func(*fleet, *jobNode){
+		"a check fails": func(_ *fleet, n *jobNode) { n.onHistory(failWith(errBroken)) },
+		"a poll finds the mutex held": func(f *fleet, _ *jobNode) {
+			_, err := f.observer.Mutex("job").Lock(f.t.Context())
+			wantIs(f.t, err, nil)
+			wantIs(f.t, f.rerun(0, 1), nil)
+		},
+	} {
+		t.Run(situation, func(t *testing.T) {
+			withFleet(t, func(t *testing.T, f *fleet) {
+				n, warnings := f.addLogging()
+				n.run(pawl.ScheduleOptions{}, failJob)
+				f.until("1m")
+				arrange(f, n)
+				reads := n.reads.Load()
+				f.until("6m")
+				want(t, "it has polled", n.reads.Load() > reads, true)
+				want(t, "warnings", warnings.Load(), int32(0))
+			})
+		})
+	}
+}
+
+// The node has stored the history at its start, and must read it again to see that run.
+func TestNodeTakesOverATickThatAnotherStartsJustAfterItWasMissed(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		f.until("1s")
+		fn, calls := counted(succeed)
+		f.start(pawl.ScheduleOptions{SkipMissed: true}, fn)
+		f.until("3s")
+		wantIs(t, f.call(pawl.ScheduleOptions{}, 0, die), pawl.ErrLost)
+		f.until("2m")
+		wantCalls(t, calls, 1)
+	})
+}
