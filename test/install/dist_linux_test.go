@@ -12,7 +12,7 @@ import (
 // other calls on to the go command.
 const goWithoutBuilds = `#!/bin/sh
 case "$1 $2" in
-'-C tools/dist') mkdir -p bin && install /dev/null bin/go-licenses && install /dev/null bin/govulncheck ;;
+'-C tools') mkdir -p bin && install /dev/null bin/go-licenses && install /dev/null bin/govulncheck ;;
 'build -C') while [ "$1" != -o ]; do shift; done; : >"$2" && chmod +x "$2" ;;
 'run -C') install -D /dev/null "$6/man/man1/pawl.1" ;;
 *) PATH=${PATH#*:} exec go "$@" ;;
