@@ -14,7 +14,7 @@ import (
 )
 
 // withLateStatus returns h inside a model of echo: the first run does work, and its status is written to the handler's
-// ResponseWriter after all middleware has returned or panicked. test/idempotency has the real echo.
+// ResponseWriter after all middleware has returned or panicked. test/libraries/idempotency has the real echo.
 func (s *service) withLateStatus(h http.Handler, work func(), status func() int) http.Handler {
 	var inner http.ResponseWriter
 	s.handle = firstRun(func(w http.ResponseWriter, _ *http.Request) {

@@ -9,7 +9,7 @@ import (
 	"github.com/pawl-lock/pawl/fence/sqltx"
 )
 
-// The errors of the real drivers are tested in test/fence/orm and test/fence, since this module has no drivers.
+// The errors of the real drivers are tested in test/libraries/fence/orm and test/fence, since this module has no drivers.
 
 type withState string
 

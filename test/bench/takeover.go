@@ -10,9 +10,9 @@ import (
 	"strings"
 )
 
-// takeoverDir is the directory of BenchmarkTakeover, relative to the repository. That benchmark is in a module of its
-// own, so that only it depends on client-go.
-const takeoverDir = "test/kubelock/clientgo"
+// takeoverDir is the directory of BenchmarkTakeover, relative to the repository. That benchmark is outside the
+// workspace, so that this module does not depend on client-go.
+const takeoverDir = "test/libraries/kubelock/clientgo"
 
 // measureTakeover runs BenchmarkTakeover and returns its metrics by unit.
 func measureTakeover(ctx context.Context) (map[string]float64, error) {

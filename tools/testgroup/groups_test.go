@@ -90,10 +90,9 @@ func groupsOf(t *testing.T, target string) (names []string) {
 	return names
 }
 
-// runsWhole reports whether s runs a test function with all its subtests, on the usual servers and libraries.
+// runsWhole reports whether s runs a test function with all its subtests, on the usual servers.
 func runsWhole(s step, name string) bool {
-	oldLibraries := slices.Contains(groups["test-oldest"], s)
-	variant := s.race || s.env != "" || oldLibraries || s.flags == "-short"
+	variant := s.race || s.env != "" || s.flags == "-short"
 	selected := s.run == "" || slices.ContainsFunc(patterns(s.run), func(p pattern) bool { return p.matches(name) })
 	omitted := slices.ContainsFunc(patterns(s.omit), func(p pattern) bool { return p[:1].matches(name) })
 	return selected && !omitted && !variant
@@ -168,8 +167,9 @@ func TestScriptsNameExistingTests(t *testing.T) {
 // outsideTheRule are the directories whose tests are not in the group of their name. CONTRIBUTING.md says where they are.
 var outsideTheRule = []string{".", "cmd/pawl/integration/conda", "sqllock/tables/integration/interop"}
 
-// groupOf returns test-NAME for a directory in NAME or test/NAME.
+// groupOf returns test-NAME for a directory in NAME, test/NAME or test/libraries/NAME.
 func groupOf(dir string) string {
+	dir = strings.TrimPrefix(dir, "test/libraries/")
 	name, _, _ := strings.Cut(strings.TrimPrefix(dir, "test/"), "/")
 	return "test-" + name
 }

@@ -1,9 +1,5 @@
 // Package orm shows how GORM, sqlx, ent, bun and sqlc work inside fence.Do, and how to fence a transaction that they
 // began. Its tests run those examples, and check fence and record with each SQL driver.
-//
-// It is a module of its own outside the workspace, so that these libraries are not requirements of anything else:
-//
-//	cd test/fence/orm && GOWORK=off go test ./...
 package orm
 
 //go:generate sqlc generate -f internal/queries/sqlc.yaml

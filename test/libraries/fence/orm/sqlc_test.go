@@ -7,7 +7,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/fence"
-	"github.com/pawl-lock/pawl/test/fence/orm/internal/queries"
+	"github.com/pawl-lock/pawl/test/libraries/fence/orm/internal/queries"
 )
 
 type sqlcShop struct {

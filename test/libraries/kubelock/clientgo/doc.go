@@ -1,0 +1,2 @@
+// Package clientgo tests kubelock against client-go's leader election on a real API server.
+package clientgo
