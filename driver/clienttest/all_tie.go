@@ -5,6 +5,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/suite"
 )
 
 var allTieCases = []Case{
@@ -12,7 +13,7 @@ var allTieCases = []Case{
 		Name:     "one lock through two clients",
 		Sentence: "All acquires a lock once if it is given through two clients of one backend with equal Store strings.",
 		variants: exclusive,
-		needs:    inspects,
+		needs:    suite.Inspects,
 		check: func(c *run) {
 			a, b := c.tiedNode(), c.tiedNode()
 			first, second := c.lock(a, c.name), c.lock(b, c.name)
@@ -29,7 +30,7 @@ var allTieCases = []Case{
 		Name:     "read and write through two clients",
 		Sentence: "All acquires a lock for writing if one client gives it for reading, and another for writing.",
 		with:     write.with,
-		needs:    inspects,
+		needs:    suite.Inspects,
 		check: func(c *run) {
 			a, b := c.tiedNode(), c.tiedNode()
 			ls := c.acquireMerged(a.RWMutex(c.name).RLocker(), b.RWMutex(c.name))

@@ -10,6 +10,7 @@ import (
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
+	"github.com/pawl-lock/pawl/internal/tests/suite"
 )
 
 // This file makes every exported call of package pawl in an outage. TestEveryCallIsListed keeps the list complete.
@@ -50,7 +51,7 @@ func (class callClass) allows(err error) bool {
 type exportedCall struct {
 	name    string
 	class   callClass
-	needs   capabilities
+	needs   suite.Capabilities
 	kind    driver.Kind      // that the backend must support
 	prepare func(s *subject) // before the outage; may be nil
 	call    func(s *subject) error
@@ -82,7 +83,7 @@ var exportedCalls = []exportedCall{
 		func(s *subject) error { return unlock(s.RWMutex(s.name).RLock(s.ctx)) }},
 	{"RWMutex.TryRLock", acquires, 0, driver.Read, nil,
 		func(s *subject) error { return unlock(s.RWMutex(s.name).TryRLock(s.ctx)) }},
-	{"Semaphore.Resize", writes, resizes, driver.Permits, nil,
+	{"Semaphore.Resize", writes, suite.Resizes, driver.Permits, nil,
 		func(s *subject) error { return s.Semaphore(s.name, 2).Resize(s.ctx) }},
 
 	{"Multi.Lock", acquires, 0, driver.Exclusive, nil, func(s *subject) error { return unlock(s.all().Lock(s.ctx)) }},
@@ -101,34 +102,34 @@ var exportedCalls = []exportedCall{
 	{"Lease.Unlock", releases, 0, driver.Exclusive, (*subject).hold, func(s *subject) error { return s.lease.Unlock() }},
 	{"Leases.Unlock", releases, 0, driver.Exclusive, (*subject).hold,
 		func(s *subject) error { return pawl.Leases{s.lease}.Unlock() }},
-	{"Lease.Detach", mayWork, attaches, driver.Exclusive, (*subject).hold,
+	{"Lease.Detach", mayWork, suite.Attaches, driver.Exclusive, (*subject).hold,
 		func(s *subject) error { return errOf(s.lease.Detach()) }},
-	{"Client.Attach", acquires, attaches, driver.Exclusive, (*subject).detach,
+	{"Client.Attach", acquires, suite.Attaches, driver.Exclusive, (*subject).detach,
 		func(s *subject) error { return unlock(s.Attach(s.ctx, s.ticket)) }},
 
-	{"Client.Inspect", reads, inspects, driver.Exclusive, nil,
+	{"Client.Inspect", reads, suite.Inspects, driver.Exclusive, nil,
 		func(s *subject) error { return errOf(s.Inspect(s.ctx, s.name)) }},
-	{"Client.List", reads, inspects, driver.Exclusive, nil,
+	{"Client.List", reads, suite.Inspects, driver.Exclusive, nil,
 		func(s *subject) error { return firstErr(s.List(s.ctx, s.name)) }},
-	{"Client.Steal", writes, inspects, driver.Exclusive, (*subject).inspectHold,
+	{"Client.Steal", writes, suite.Inspects, driver.Exclusive, (*subject).inspectHold,
 		func(s *subject) error { return s.Steal(s.ctx, s.name, s.info.Holders[0]) }},
 
 	{"Once", acquires, 0, driver.Once, nil, (*subject).once},
-	{"Client.DeleteResult", writes, inspects | storesResults, driver.Once, (*subject).inspectResult,
+	{"Client.DeleteResult", writes, suite.Inspects | suite.StoresResults, driver.Once, (*subject).inspectResult,
 		func(s *subject) error { return s.DeleteResult(s.ctx, s.name, s.info.Result.ID, nil) }},
 
 	{"Election.Campaign", acquires, 0, driver.Leader, nil,
 		func(s *subject) error { return unlock(s.Election(s.name).Campaign(s.ctx, "")) }},
 	{"Election.Run", retries, 0, driver.Leader, nil,
 		func(s *subject) error { return s.Election(s.name).Run(s.ctx, "", noWork) }},
-	{"Election.Leader", reads, inspects, driver.Leader, nil,
+	{"Election.Leader", reads, suite.Inspects, driver.Leader, nil,
 		func(s *subject) error { return errOf(s.Election(s.name).Leader(s.ctx)) }},
-	{"Election.Observe", reads, inspects, driver.Leader, nil, // The end of its context is no error.
+	{"Election.Observe", reads, suite.Inspects, driver.Leader, nil, // The end of its context is no error.
 		func(s *subject) error { return firstErr(s.Election(s.name).Observe(s.c.ctx)) }},
 
 	{"Schedule.Run", retries, 0, driver.Exclusive, nil,
 		func(s *subject) error { return s.Schedule(s.name, hourly).Run(s.ctx, noWork) }},
-	{"Schedule.RunTick", acquires, storesResults, driver.Once, nil, func(s *subject) error {
+	{"Schedule.RunTick", acquires, suite.StoresResults, driver.Once, nil, func(s *subject) error {
 		return s.Schedule(s.name, hourly).RunTick(s.ctx, time.Now().Truncate(hourly), time.Second, noWork)
 	}},
 	{"Schedule.Try", acquires, 0, driver.Exclusive, nil,
@@ -138,20 +139,21 @@ var exportedCalls = []exportedCall{
 	{"Turn.End", releases, 0, driver.Exclusive, (*subject).tryTick, func(s *subject) error { return s.turn.End(true) }},
 	{"Turn.Run", mayWork, 0, driver.Exclusive, (*subject).tryTick,
 		func(s *subject) error { return s.turn.Run(s.c.ctx, noWork) }},
-	{"Client.Job", reads, storesResults, driver.Once, nil, func(s *subject) error { return errOf(s.Job(s.ctx, s.name)) }},
-	{"Client.Jobs", reads, storesResults, driver.Once, nil,
+	{"Client.Job", reads, suite.StoresResults, driver.Once, nil,
+		func(s *subject) error { return errOf(s.Job(s.ctx, s.name)) }},
+	{"Client.Jobs", reads, suite.StoresResults, driver.Once, nil,
 		func(s *subject) error { return firstErr(s.Jobs(s.ctx, s.name)) }},
-	{"Client.PauseJob", writes, storesResults, driver.Once, nil,
+	{"Client.PauseJob", writes, suite.StoresResults, driver.Once, nil,
 		func(s *subject) error { return s.PauseJob(s.ctx, s.name, "", "") }},
-	{"Client.ResumeJob", writes, storesResults, driver.Once, nil,
+	{"Client.ResumeJob", writes, suite.StoresResults, driver.Once, nil,
 		func(s *subject) error { return s.ResumeJob(s.ctx, s.name) }},
-	{"Client.RerunJob", writes, storesResults, driver.Once, nil,
+	{"Client.RerunJob", writes, suite.StoresResults, driver.Once, nil,
 		func(s *subject) error { return s.RerunJob(s.ctx, s.name, time.Now().Truncate(hourly), 1) }},
-	{"Client.RerunTicks", writes, storesResults, driver.Once, nil,
+	{"Client.RerunTicks", writes, suite.StoresResults, driver.Once, nil,
 		func(s *subject) error { return errOf(s.RerunTicks(s.ctx, s.name, pawl.TickSelection{All: true})) }},
-	{"Client.DismissTicks", writes, storesResults, driver.Once, nil,
+	{"Client.DismissTicks", writes, suite.StoresResults, driver.Once, nil,
 		func(s *subject) error { return errOf(s.DismissTicks(s.ctx, s.name, pawl.TickSelection{All: true})) }},
-	{"Client.DeleteJob", writes, storesResults, driver.Once, nil,
+	{"Client.DeleteJob", writes, suite.StoresResults, driver.Once, nil,
 		func(s *subject) error { return s.DeleteJob(s.ctx, s.name) }},
 }
 
@@ -174,7 +176,7 @@ func (c *run) everyCall(n *node, outage string, begin func() (end func())) {
 	const short, long = 300 * time.Millisecond, 8 * time.Second // most drivers have a timeout between them
 	calls := map[string]func(){}
 	for _, e := range exportedCalls {
-		if e.needs&^capabilitiesOf(n.Store) != 0 || !c.h.supports(e.kind) {
+		if e.needs&^suite.CapabilitiesOf(n.Store) != 0 || !c.h.supports(e.kind) {
 			continue
 		}
 		for _, timeout := range []time.Duration{short, long} {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/suite"
 )
 
 // Case is one guarantee and its test.
@@ -13,7 +14,7 @@ type Case struct {
 
 	variants []variant     // runs once for each of these that the backend supports; nil: once
 	with     []driver.Kind // runs only if all of these are supported
-	needs    capabilities
+	needs    suite.Capabilities
 	lacks    bool // tests the capabilities that the backend lacks
 	last     bool // it runs alone, after those that need Freeze or Kill
 	check    func(c *run)
@@ -102,7 +103,7 @@ const permits = 10
 
 // Applies reports whether the case applies to the backend of h, of which d is a driver.
 func (cs Case) Applies(h Harness, d driver.Driver) bool {
-	return len(cs.subtests(h, capabilitiesOf(d))) > 0
+	return len(cs.subtests(h, suite.CapabilitiesOf(d))) > 0
 }
 
 // Check runs this case in the caller's goroutine. It ignores h.Bubble, so set a Slack that suits the caller's clock. It
@@ -110,7 +111,7 @@ func (cs Case) Applies(h Harness, d driver.Driver) bool {
 func (cs Case) Check(t testing.TB, h Harness) {
 	h = h.withDefaults()
 	d := h.Open(t)
-	can := capabilitiesOf(d)
+	can := suite.CapabilitiesOf(d)
 	d.Close()
 	subtests := cs.subtests(h, can)
 	if len(subtests) == 0 {
@@ -127,9 +128,9 @@ type subtest struct {
 	variant
 }
 
-func (cs Case) subtests(h Harness, can capabilities) []subtest {
+func (cs Case) subtests(h Harness, can suite.Capabilities) []subtest {
 	if cs.lacks {
-		if can&(inspects|attaches) == inspects|attaches && h.supports(allKinds...) {
+		if can&(suite.Inspects|suite.Attaches) == suite.Inspects|suite.Attaches && h.supports(allKinds...) {
 			return nil
 		}
 		return []subtest{{cs, mutex}}
@@ -158,7 +159,7 @@ func (l subtest) String() string {
 
 func (l subtest) run(t *testing.T, h Harness) {
 	t.Run(l.String(), func(t *testing.T) {
-		h.bubble(t, func(t *testing.T) { l.check(t, h) })
+		suite.Bubble(h.Bubble).Run(t, func(t *testing.T) { l.check(t, h) })
 	})
 }
 

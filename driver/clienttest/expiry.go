@@ -10,6 +10,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/suite"
 )
 
 var expiryCases = []Case{
@@ -43,7 +44,7 @@ var expiryCases = []Case{
 		Sentence: "After its holder has died, a name that Inspect shows as free can be acquired, also by a new client " +
 			"and as another kind. Otherwise it is shown as held, and can be force-released.",
 		with:  mutex.with,
-		needs: inspects,
+		needs: suite.Inspects,
 		check: func(c *run) {
 			ttl := c.shortTTL()
 			if c.fakeTime() {

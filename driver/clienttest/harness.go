@@ -98,7 +98,7 @@ func (h Harness) supports(kinds ...driver.Kind) bool { return suite.Supports(h.K
 // only wait.
 func Run(t *testing.T, h Harness) {
 	h = h.withDefaults()
-	can, opens := suite.Probe(t, h.Bubble, h.Open, capabilitiesOf)
+	can, opens := suite.Probe(t, h.Bubble, h.Open, suite.CapabilitiesOf)
 	if !opens {
 		return
 	}
@@ -123,48 +123,16 @@ func Run(t *testing.T, h Harness) {
 	}
 }
 
-func (h Harness) bubble(t *testing.T, f func(t *testing.T)) { suite.Bubble(h.Bubble).Run(t, f) }
-
-// capabilities is a set of optional driver interfaces and Harness capabilities.
-type capabilities uint
-
+// The capabilities that a Harness states. Package suite has those of the optional interfaces.
 const (
-	inspects capabilities = 1 << iota
-	attaches
-	watches
-	named
-	resizes
-	storesResults
-	notifiesLoss
+	notifiesLoss = suite.FirstStated << iota
 	freezes
 	kills
 	proxies
 	servesDistantClients
 )
 
-func capabilitiesOf(d driver.Driver) (p capabilities) {
-	if _, ok := d.(driver.Inspector); ok {
-		p |= inspects
-	}
-	if _, ok := d.(driver.Attacher); ok {
-		p |= attaches
-	}
-	if _, ok := d.(driver.Watcher); ok {
-		p |= watches
-	}
-	if _, ok := d.(driver.Named); ok {
-		p |= named
-	}
-	if _, ok := d.(driver.Resizer); ok {
-		p |= resizes
-	}
-	if _, ok := d.(driver.ResultStore); ok {
-		p |= storesResults
-	}
-	return p
-}
-
-func (h Harness) capabilities() (p capabilities) {
+func (h Harness) capabilities() (p suite.Capabilities) {
 	if h.Lost {
 		p |= notifiesLoss
 	}

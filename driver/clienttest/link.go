@@ -9,6 +9,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/internal/tests/suite"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
@@ -56,92 +57,92 @@ func newLink(d driver.Driver) *link {
 func (w *link) driver() driver.Driver {
 	i, o, a := bypass{w}, bypass{w}, bypass{w}
 	n, _ := w.Store.(driver.Named)
-	switch capabilitiesOf(w.Store) &^ (resizes | storesResults) {
-	case inspects:
+	switch suite.CapabilitiesOf(w.Store) & (suite.Inspects | suite.Watches | suite.Attaches | suite.IsNamed) {
+	case suite.Inspects:
 		return struct {
 			*link
 			driver.Inspector
 		}{w, i}
-	case watches:
+	case suite.Watches:
 		return struct {
 			*link
 			driver.Watcher
 		}{w, o}
-	case attaches:
+	case suite.Attaches:
 		return struct {
 			*link
 			driver.Attacher
 		}{w, a}
-	case named:
+	case suite.IsNamed:
 		return struct {
 			*link
 			driver.Named
 		}{w, n}
-	case inspects | watches:
+	case suite.Inspects | suite.Watches:
 		return struct {
 			*link
 			driver.Inspector
 			driver.Watcher
 		}{w, i, o}
-	case inspects | attaches:
+	case suite.Inspects | suite.Attaches:
 		return struct {
 			*link
 			driver.Inspector
 			driver.Attacher
 		}{w, i, a}
-	case inspects | named:
+	case suite.Inspects | suite.IsNamed:
 		return struct {
 			*link
 			driver.Inspector
 			driver.Named
 		}{w, i, n}
-	case watches | attaches:
+	case suite.Watches | suite.Attaches:
 		return struct {
 			*link
 			driver.Watcher
 			driver.Attacher
 		}{w, o, a}
-	case watches | named:
+	case suite.Watches | suite.IsNamed:
 		return struct {
 			*link
 			driver.Watcher
 			driver.Named
 		}{w, o, n}
-	case attaches | named:
+	case suite.Attaches | suite.IsNamed:
 		return struct {
 			*link
 			driver.Attacher
 			driver.Named
 		}{w, a, n}
-	case inspects | watches | attaches:
+	case suite.Inspects | suite.Watches | suite.Attaches:
 		return struct {
 			*link
 			driver.Inspector
 			driver.Watcher
 			driver.Attacher
 		}{w, i, o, a}
-	case inspects | watches | named:
+	case suite.Inspects | suite.Watches | suite.IsNamed:
 		return struct {
 			*link
 			driver.Inspector
 			driver.Watcher
 			driver.Named
 		}{w, i, o, n}
-	case inspects | attaches | named:
+	case suite.Inspects | suite.Attaches | suite.IsNamed:
 		return struct {
 			*link
 			driver.Inspector
 			driver.Attacher
 			driver.Named
 		}{w, i, a, n}
-	case watches | attaches | named:
+	case suite.Watches | suite.Attaches | suite.IsNamed:
 		return struct {
 			*link
 			driver.Watcher
 			driver.Attacher
 			driver.Named
 		}{w, o, a, n}
-	case inspects | watches | attaches | named:
+	case suite.Inspects | suite.Watches | suite.Attaches | suite.IsNamed:
 		return struct {
 			*link
 			driver.Inspector

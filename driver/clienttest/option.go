@@ -7,6 +7,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/suite"
 )
 
 var optionCases = []Case{
@@ -91,7 +92,7 @@ var limitCases = []Case{
 		Sentence: "If clients configure another limit than the backend's, the backend's applies to all, and that is " +
 			"reported once.",
 		with:  []driver.Kind{driver.Permits},
-		needs: resizes,
+		needs: suite.Resizes,
 		check: func(c *run) {
 			old, new := c.node(pawl.Options{}), c.node(pawl.Options{})
 			l := c.acquire(old.Semaphore(c.name, 2), 0)
@@ -115,7 +116,7 @@ var limitCases = []Case{
 		Name:     "changed on purpose",
 		Sentence: "Resize to a higher limit admits waiters at once. Resize to a lower one revokes no permit.",
 		with:     []driver.Kind{driver.Permits},
-		needs:    resizes,
+		needs:    suite.Resizes,
 		check: func(c *run) {
 			a, b := c.node(pawl.Options{}), c.node(pawl.Options{})
 			c.mustBe("Resize of what nobody uses", a.Semaphore(c.name, 2).Resize(c.ctx), pawl.ErrNotHeld)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/suite"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
@@ -340,7 +341,7 @@ var unsupportedCases = []Case{
 		lacks:    true,
 		check: func(c *run) {
 			n := c.node(pawl.Options{})
-			can := capabilitiesOf(n.link.Store)
+			can := suite.CapabilitiesOf(n.link.Store)
 			no := func(what string, err error) { c.tb.Helper(); c.mustBe(what, err, errors.ErrUnsupported) }
 			for _, f := range exclusive {
 				if !c.h.supports(f.with...) {
@@ -367,7 +368,7 @@ var unsupportedCases = []Case{
 			if !c.h.supports(driver.Exclusive) {
 				no("Schedule.Run", n.Schedule(c.name, time.Second).Run(c.ctx, work))
 			}
-			if can&inspects == 0 {
+			if can&suite.Inspects == 0 {
 				_, err := n.Inspect(c.ctx, c.name)
 				no("Inspect", err)
 				for _, err := range n.List(c.ctx, c.name) {
@@ -376,7 +377,7 @@ var unsupportedCases = []Case{
 				_, err = n.Election(c.name).Leader(c.ctx)
 				no("Leader", err)
 			}
-			if can&attaches == 0 && c.h.supports(driver.Exclusive) {
+			if can&suite.Attaches == 0 && c.h.supports(driver.Exclusive) {
 				l := c.acquire(n.Mutex(c.name), 0)
 				_, err := l.Detach()
 				no("Detach", err)

@@ -2,6 +2,7 @@ package drivertest
 
 import (
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/suite"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
@@ -10,7 +11,7 @@ var attachRules = []Rule{
 		Name:     "confirms a hold",
 		Sentence: "Attach returns the hold's own token, renews it, and its new process can renew and release it.",
 		each:     allKinds,
-		needs:    attaches,
+		needs:    suite.Attaches,
 		check: func(c *run) {
 			d1, d2 := c.pair()
 			a := c.enter(d1).mustAcquire()
@@ -32,7 +33,7 @@ var attachRules = []Rule{
 		Name:     "a hold outlives its process",
 		Sentence: "A hold that another process attached and renews lives on when the first process has ended.",
 		each:     singleHolderKinds,
-		needs:    attaches,
+		needs:    suite.Attaches,
 		slow:     true,
 		check: func(c *run) {
 			d := c.driver()
@@ -69,7 +70,7 @@ var attachRules = []Rule{
 		Name:     "renews the hold",
 		Sentence: "An attached hold lives for the request's TTL from then on.",
 		each:     singleHolderKinds,
-		needs:    attaches,
+		needs:    suite.Attaches,
 		slow:     true,
 		check: func(c *run) {
 			d1, d2 := c.pair()
@@ -98,7 +99,7 @@ var attachRules = []Rule{
 		Name:     "what has ended cannot be attached",
 		Sentence: "Attach of a hold that has ended, or never existed, is ErrNotHeld and changes nothing.",
 		each:     allKinds,
-		needs:    attaches,
+		needs:    suite.Attaches,
 		check: func(c *run) {
 			d1, d2 := c.pair()
 			a := c.enter(d1).mustAcquire()
@@ -126,7 +127,7 @@ var attachRules = []Rule{
 		Name:     "Lost is told to the new process",
 		Sentence: "When an attached hold is ended by another process, Lost is passed to the Notify of Attach.",
 		each:     singleHolderKinds,
-		needs:    attaches | reportsLost | inspects,
+		needs:    suite.Attaches | reportsLost | suite.Inspects,
 		check: func(c *run) {
 			d1, d2 := c.pair()
 			d3 := c.driver()

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/suite"
 )
 
 // These rules are for a backend that detects the death of a process. All TTLs are long, so that expiry plays no part.
@@ -67,7 +68,7 @@ var deathRules = []Rule{
 		Sentence: "After Detach a hold lives by its TTL, also when its process is killed, " +
 			"and another process can attach it.",
 		each:  allKinds,
-		needs: kills | attaches,
+		needs: kills | suite.Attaches,
 		check: func(c *run) {
 			d := c.driver()
 			a := c.enter(c.driver()).mustAcquire()

@@ -98,7 +98,7 @@ func (h Harness) supports(kinds ...driver.Kind) bool { return suite.Supports(h.K
 // time, after the others, so the whole suite takes a few TTLs and not a hundred.
 func Run(t *testing.T, h Harness) {
 	h = h.withDefaults()
-	can, opens := suite.Probe(t, h.Bubble, h.Open, capabilitiesOf)
+	can, opens := suite.Probe(t, h.Bubble, h.Open, suite.CapabilitiesOf)
 	if !opens {
 		return
 	}
@@ -116,18 +116,9 @@ func Run(t *testing.T, h Harness) {
 	suite.Concurrently(slow, h.Together, 20*time.Millisecond, func(l subtest) { l.run(t, h) })
 }
 
-func (h Harness) bubble(t *testing.T, f func(t *testing.T)) { suite.Bubble(h.Bubble).Run(t, f) }
-
-// capabilities is a set of optional driver interfaces and Harness capabilities.
-type capabilities uint
-
+// The capabilities that a Harness states. Package suite has those of the optional interfaces.
 const (
-	inspects capabilities = 1 << iota
-	watches
-	attaches
-	raises
-	resizes
-	notifies
+	notifies = suite.FirstStated << iota
 	polls
 	writerFirst
 	reportsLost
@@ -137,36 +128,9 @@ const (
 	kills
 	stalls
 	hasSecrets
-	examines
-	storesResults
 )
 
-func capabilitiesOf(d driver.Driver) (p capabilities) {
-	if _, ok := d.(driver.Inspector); ok {
-		p |= inspects
-	}
-	if _, ok := d.(driver.Watcher); ok {
-		p |= watches
-	}
-	if _, ok := d.(driver.Attacher); ok {
-		p |= attaches
-	}
-	if _, ok := d.(driver.Raiser); ok {
-		p |= raises
-	}
-	if _, ok := d.(driver.Resizer); ok {
-		p |= resizes
-	}
-	if _, ok := d.(driver.Examiner); ok {
-		p |= examines
-	}
-	if _, ok := d.(driver.ResultStore); ok {
-		p |= storesResults
-	}
-	return p
-}
-
-func (h Harness) capabilities() (p capabilities) {
+func (h Harness) capabilities() (p suite.Capabilities) {
 	p = notifies
 	if h.Polls {
 		p = polls

@@ -4,6 +4,7 @@ import (
 	"bytes"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/suite"
 )
 
 var elected = []driver.Kind{driver.Leader}
@@ -13,7 +14,7 @@ var leaderRules = []Rule{
 		Name:     "the value is published",
 		Sentence: "The leader's Request.Value, and no other, is shown with its hold until that ends.",
 		with:     elected,
-		needs:    inspects,
+		needs:    suite.Inspects,
 		check: func(c *run) {
 			d1, d2 := c.pair()
 			in := d2.(driver.Inspector)

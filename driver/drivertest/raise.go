@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/suite"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
@@ -13,7 +14,7 @@ var raiseRules = []Rule{
 		Name:     "later tokens are larger",
 		Sentence: "After Raise every later grant of the name has a larger token than the one given.",
 		each:     exclusiveKinds,
-		needs:    raises,
+		needs:    suite.Raises,
 		check: func(c *run) {
 			d1, d2 := c.pair()
 			a := c.enter(d1).mustAcquire()
@@ -31,7 +32,7 @@ var raiseRules = []Rule{
 		Name:     "into the tokens of another permit",
 		Sentence: "A Raise to a token that another permit has reserved outlasts the release of that permit.",
 		with:     sema,
-		needs:    raises,
+		needs:    suite.Raises,
 		check: func(c *run) {
 			d1, d2 := c.pair()
 			a := c.enter(d1, permits(1, 3)).mustAcquire()
@@ -46,7 +47,7 @@ var raiseRules = []Rule{
 		Name:     "never lower",
 		Sentence: "Raise to a token that is not larger than the present one changes nothing.",
 		each:     exclusiveKinds,
-		needs:    raises,
+		needs:    suite.Raises,
 		check: func(c *run) {
 			d1, d2 := c.pair()
 			a := c.enter(d1).mustAcquire()
@@ -63,7 +64,7 @@ var raiseRules = []Rule{
 		Sentence: "Raise to a token that is more than RaiseLimit ahead of the backend's clock is ErrInvalid and " +
 			"changes nothing.",
 		each:  exclusiveKinds,
-		needs: raises,
+		needs: suite.Raises,
 		check: func(c *run) {
 			d := c.driver()
 			a := c.enter(d).mustAcquire()
@@ -83,7 +84,7 @@ var raiseRules = []Rule{
 		Name:     "one name",
 		Sentence: "Raise changes the tokens of no other name, also when the raised name is no longer in use.",
 		each:     exclusiveKinds,
-		needs:    raises,
+		needs:    suite.Raises,
 		check: func(c *run) {
 			d := c.driver()
 			a := c.enter(d).mustAcquire()
@@ -100,7 +101,7 @@ var raiseRules = []Rule{
 		Name:     "only by the holder",
 		Sentence: "Raise for a hold that has ended, or never existed, is ErrNotHeld and changes nothing.",
 		each:     exclusiveKinds,
-		needs:    raises,
+		needs:    suite.Raises,
 		check: func(c *run) {
 			d1, d2 := c.pair()
 			over := c.enter(d1).mustAcquire()

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/suite"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
@@ -101,7 +102,7 @@ var renewalRules = []Rule{
 		Name:     "does not revive what expired",
 		Sentence: "Renew of an expired hold is ErrNotHeld, whether or not the name has been acquired since.",
 		each:     allKinds,
-		needs:    attaches,
+		needs:    suite.Attaches,
 		slow:     true,
 		check: func(c *run) {
 			d1, d2 := c.pair()
@@ -119,7 +120,7 @@ var renewalRules = []Rule{
 		Name:     "only its own hold",
 		Sentence: "Renew of an ID that nobody has is ErrNotHeld and prolongs nobody's hold.",
 		each:     singleHolderKinds,
-		needs:    attaches,
+		needs:    suite.Attaches,
 		slow:     true,
 		check: func(c *run) {
 			d1, d2 := c.pair()

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/suite"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
@@ -18,7 +19,7 @@ var resultRules = []Rule{
 		Name:     "only a finished once has one",
 		Sentence: "Result is ErrNotHeld for a name that is free, or has a hold or a minimum hold.",
 		with:     one,
-		needs:    storesResults,
+		needs:    suite.StoresResults,
 		check: func(c *run) {
 			d1, d2 := c.pair()
 			c.mustHaveNoResult(d2, "a free name")
@@ -37,7 +38,7 @@ var resultRules = []Rule{
 		Name:     "read without a change",
 		Sentence: "Result returns the value and the remaining time of a finished Once, and changes nothing.",
 		with:     one,
-		needs:    storesResults,
+		needs:    suite.StoresResults,
 		check: func(c *run) {
 			d1, d2 := c.pair()
 			for _, value := range []string{"result \x00\xff", ""} {
@@ -57,7 +58,7 @@ var resultRules = []Rule{
 		Name:     "listed by prefix",
 		Sentence: "ListResults yields each result whose name begins with the prefix once, and nothing else.",
 		with:     one,
-		needs:    storesResults,
+		needs:    suite.StoresResults,
 		check: func(c *run) {
 			d1, d2 := c.pair()
 			prefix := "@" + c.name + ":a*"
@@ -95,7 +96,7 @@ var resultRules = []Rule{
 		Name:     "deleted, next run",
 		Sentence: "After DeleteResult the Once runs again with a larger token, and a repeated DeleteResult is ErrNotHeld.",
 		with:     one,
-		needs:    storesResults,
+		needs:    suite.StoresResults,
 		slow:     true,
 		check: func(c *run) {
 			d1, d2 := c.pair()
@@ -121,7 +122,7 @@ var resultRules = []Rule{
 		Name:     "exactly that one is deleted",
 		Sentence: "DeleteResult removes neither a hold nor a newer result, even one of an equal value.",
 		with:     one,
-		needs:    storesResults,
+		needs:    suite.StoresResults,
 		slow:     true,
 		check: func(c *run) {
 			d1, d2 := c.pair()
@@ -144,7 +145,7 @@ var resultRules = []Rule{
 		Name:     "the greatest value stays",
 		Sentence: "PutResult stores an ordinary result for the given time, unless the stored one is bytewise greater.",
 		with:     one,
-		needs:    storesResults,
+		needs:    suite.StoresResults,
 		check: func(c *run) {
 			d1, d2 := c.pair()
 			// Collations and locales order these differently.
@@ -172,7 +173,7 @@ var resultRules = []Rule{
 		Name:     "concurrent puts",
 		Sentence: "Concurrent calls of PutResult all succeed, and leave one result with the greatest value.",
 		with:     one,
-		needs:    storesResults,
+		needs:    suite.StoresResults,
 		slow:     true,
 		check: func(c *run) {
 			d1, d2 := c.pair()
@@ -196,7 +197,7 @@ var resultRules = []Rule{
 		Name:     "a hold is not replaced",
 		Sentence: "PutResult for a name that has a hold is ErrHeld or ErrMismatch, and changes nothing.",
 		with:     one,
-		needs:    storesResults,
+		needs:    suite.StoresResults,
 		check: func(c *run) {
 			d1, d2 := c.pair()
 			for _, k := range []driver.Kind{driver.Once, driver.Leader} { // Every layout keeps these two in one place.
@@ -218,7 +219,7 @@ var resultRules = []Rule{
 		Name:     "gone when it has expired",
 		Sentence: "An expired result is neither read nor listed, and does not keep PutResult from storing a smaller one.",
 		with:     one,
-		needs:    storesResults,
+		needs:    suite.StoresResults,
 		slow:     true,
 		check: func(c *run) {
 			d1, d2 := c.pair()

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/suite"
 )
 
 // Rule is one sentence of the contract and the test of it. Area and Name are stable, so a test can select rules by them.
@@ -14,7 +15,7 @@ type Rule struct {
 	each []driver.Kind // runs once for each of these that is supported; nil: once
 	// The rule runs only if all of these are supported, for the first. nil: for the first supported of exclusiveKinds.
 	with  []driver.Kind
-	needs capabilities
+	needs suite.Capabilities
 	slow  bool // sleeps or may poll, so in real time it runs concurrently with others
 	check func(c *run)
 }
@@ -71,7 +72,7 @@ var (
 
 // Applies reports whether the rule applies to a driver that h.Open made.
 func (r Rule) Applies(h Harness, d driver.Driver) bool {
-	return len(r.subtests(h, capabilitiesOf(d))) > 0
+	return len(r.subtests(h, suite.CapabilitiesOf(d))) > 0
 }
 
 // Check runs this rule for each kind that it covers, in the caller's goroutine. It ignores h.Bubble, so set a Slack
@@ -79,7 +80,7 @@ func (r Rule) Applies(h Harness, d driver.Driver) bool {
 func (r Rule) Check(t testing.TB, h Harness) {
 	h = h.withDefaults()
 	d := h.Open(t)
-	can := capabilitiesOf(d)
+	can := suite.CapabilitiesOf(d)
 	d.Close()
 	subtests := r.subtests(h, can)
 	if len(subtests) == 0 {
@@ -96,7 +97,7 @@ type subtest struct {
 	kind driver.Kind
 }
 
-func (r Rule) subtests(h Harness, can capabilities) []subtest {
+func (r Rule) subtests(h Harness, can suite.Capabilities) []subtest {
 	if can |= h.capabilities(); r.needs&^can != 0 || !h.supports(r.with...) {
 		return nil
 	}
@@ -124,7 +125,7 @@ func (l subtest) run(t *testing.T, h Harness) {
 		name += "/" + l.kind.String()
 	}
 	t.Run(name, func(t *testing.T) {
-		h.bubble(t, func(t *testing.T) { l.check(t, h) })
+		suite.Bubble(h.Bubble).Run(t, func(t *testing.T) { l.check(t, h) })
 	})
 }
 

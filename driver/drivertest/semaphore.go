@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/suite"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
@@ -154,7 +155,7 @@ var semaphoreRules = []Rule{
 		Name:     "a larger limit lets waiters in",
 		Sentence: "After Resize to a higher limit, waiters are granted, and the new limit applies to every client.",
 		with:     sema,
-		needs:    resizes,
+		needs:    suite.Resizes,
 		check: func(c *run) {
 			d1, d2 := c.pair()
 			a := c.enter(d1, permits(2, 2)).mustAcquire()
@@ -178,7 +179,7 @@ var semaphoreRules = []Rule{
 		Sentence: "After Resize to a lower limit holders keep their permits, and nobody is granted until enough are " +
 			"released.",
 		with:  sema,
-		needs: resizes,
+		needs: suite.Resizes,
 		check: func(c *run) {
 			d1, d2 := c.pair()
 			a, b := c.enter(d1, permits(2, 5)).mustAcquire(), c.enter(d2, permits(2, 5)).mustAcquire()
@@ -201,7 +202,7 @@ var semaphoreRules = []Rule{
 		Name:     "only a semaphore in use has a limit to change",
 		Sentence: "Resize of a free name is ErrNotHeld, of another kind ErrMismatch, and changes nothing.",
 		with:     sema,
-		needs:    resizes,
+		needs:    suite.Resizes,
 		check: func(c *run) {
 			d := c.driver()
 			r := d.(driver.Resizer)

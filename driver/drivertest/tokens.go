@@ -4,6 +4,7 @@ import (
 	"math"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/suite"
 )
 
 // wideSpan is a span that the clock does not overtake while a case runs. It exposes a backend that derives its tokens
@@ -42,7 +43,7 @@ var tokenRules = []Rule{
 		Name:     "rise over a steal",
 		Sentence: "A token is larger than those of a hold that was force-released.",
 		each:     exclusiveKinds,
-		needs:    inspects,
+		needs:    suite.Inspects,
 		check: func(c *run) {
 			d1, d2 := c.pair()
 			a := c.enter(d1).mustAcquire()

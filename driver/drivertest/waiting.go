@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/suite"
 )
 
 var waitingRules = []Rule{
@@ -380,7 +381,7 @@ var waitingRules = []Rule{
 		Name:     "a stolen hold is Lost",
 		Sentence: "The holder is notified with Lost when another process ends its hold.",
 		each:     allKinds,
-		needs:    reportsLost | inspects,
+		needs:    reportsLost | suite.Inspects,
 		check: func(c *run) {
 			d1, d2 := c.pair()
 			a := c.enter(d1).mustAcquire()
@@ -392,7 +393,7 @@ var waitingRules = []Rule{
 		Name:     "an expired hold is Lost",
 		Sentence: "The holder is notified with Lost when its hold expires in the backend, and not before.",
 		each:     allKinds,
-		needs:    reportsLost | attaches,
+		needs:    reportsLost | suite.Attaches,
 		slow:     true,
 		check: func(c *run) {
 			a := c.enter(c.driver(), withTTL(c.shortTTL())).mustAcquire()
