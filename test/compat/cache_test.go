@@ -11,6 +11,12 @@ import (
 // TestProcessesOnACache checks that each version finds the backups of the other, after their locks were evicted.
 func TestProcessesOnACache(t *testing.T) {
 	t.Parallel()
+	for _, r := range []*release{beforeJobChanges, latest} {
+		t.Run(r.commit, func(t *testing.T) { backupsAreShared(t, r.tree(t)) })
+	}
+}
+
+func backupsAreShared(t *testing.T, old *tree) {
 	for name, start := range map[string]func(t *testing.T) (string, []*redistest.Server){
 		"one server": func(t *testing.T) (string, []*redistest.Server) {
 			s := redistest.Start(t)
@@ -22,7 +28,7 @@ func TestProcessesOnACache(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			eachDirection(t, latest.tree(t), func(t *testing.T, first, second *tree) {
+			eachDirection(t, old, func(t *testing.T, first, second *tree) {
 				url, servers := start(t)
 				for _, s := range servers {
 					s.Do("CONFIG", "SET", "maxmemory-policy", "volatile-lru", "maxmemory", "100mb")

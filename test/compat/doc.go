@@ -19,6 +19,9 @@
 //   - TestProcesses/BACKEND/LAYOUT runs an old and a new process on one backend, in both directions.
 //   - TestGuards/RESOURCE does the same for fence marks and OnceInTx records.
 //
+// TestJobsWithoutChanges and TestProcessesOnACache run 2392d8fb beside the working tree, which has code for what that
+// release writes.
+//
 // In these, an earlier commit writes and exits, and the working tree reads:
 //
 //   - TestStoredData/BACKEND/LAYOUT/COMMIT covers all that a lock backend stores.

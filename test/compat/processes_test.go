@@ -2,6 +2,7 @@ package compat
 
 import (
 	"crypto/rand"
+	"slices"
 	"testing"
 	"time"
 )
@@ -9,7 +10,14 @@ import (
 // TestProcesses runs every scenario between a process of the latest release and a new one, in both directions, on every backend and layout.
 func TestProcesses(t *testing.T) {
 	t.Parallel()
-	eachLayout(t, []*release{latest}, func(t *testing.T, _ string, l layout) { runScenarios(t, l) })
+	eachLayout(t, []*release{latest}, func(t *testing.T, _ string, l layout) { runScenarios(t, l, latest, scenarios) })
+}
+
+// TestJobsWithoutChanges runs the scenarios that share a job's history with a process of beforeJobChanges.
+func TestJobsWithoutChanges(t *testing.T) {
+	t.Parallel()
+	jobs := slices.DeleteFunc(slices.Clone(scenarios), func(s scenario) bool { return !slices.Contains(s.needs, "histories") })
+	eachLayout(t, []*release{beforeJobChanges}, func(t *testing.T, _ string, l layout) { runScenarios(t, l, beforeJobChanges, jobs) })
 }
 
 // pair is two processes of different versions on one backend. The first one writes, the second one reads.
@@ -71,8 +79,8 @@ var scenarios = []scenario{
 	{"nested", []string{"command"}, nestedRunJoins},
 }
 
-func runScenarios(t *testing.T, l layout) {
-	old, supported := latest.tree(t), l.features(t, latest)
+func runScenarios(t *testing.T, l layout, r *release, scenarios []scenario) {
+	old, supported := r.tree(t), l.features(t, r)
 	eachDirection(t, old, func(t *testing.T, first, second *tree) {
 		var a, b *peer
 		for _, s := range scenarios {

@@ -10,7 +10,7 @@ import (
 )
 
 // latest is the latest release. It gets every check. If the calls of the peer program change, add a file to testdata/peer.
-var latest = &release{commit: "2392d8fb", peerAPI: []string{"api_97822b1.go", "api_b907bf7.go", "api_e5246f07.go", "api_924b26fb.go",
+var latest = &release{commit: "f8cb0de3", peerAPI: []string{"api_97822b1.go", "api_b907bf7.go", "api_e5246f07.go", "api_924b26fb.go",
 	"api_2392d8fb.go"}}
 
 // writers are the commits whose stored data must open: the latest release, and each that has changed what is stored.
@@ -21,6 +21,7 @@ var writers = []*release{
 	{commit: "e5246f07", peerAPI: latest.peerAPI[:3]},
 	{commit: "924b26fb", peerAPI: latest.peerAPI[:4]},
 	beforeLongMinimumHolds,
+	beforeJobChanges,
 	latest,
 }
 
@@ -29,6 +30,10 @@ var format1 = &release{commit: "6ad6850", peerAPI: []string{"api_6ad6850.go"}, l
 
 // beforeLongMinimumHolds has only minimum holds that end with their session of ZooKeeper.
 var beforeLongMinimumHolds = &release{commit: "8b2f7391", peerAPI: latest.peerAPI[:4]}
+
+// beforeJobChanges does not announce an operator's actions to the nodes of a job, and stores requests for reruns in
+// another way. On Redis, each of its processes decides by itself whether backups are kept, and where.
+var beforeJobChanges = &release{commit: "2392d8fb", peerAPI: latest.peerAPI[:5]}
 
 type release struct {
 	commit  string
