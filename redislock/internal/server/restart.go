@@ -19,8 +19,8 @@ import (
 //
 // A script that grants has the server's run ID in its text. After a restart its hash is unknown, whoever has loaded
 // scripts meanwhile, and NOSCRIPT makes the Server probe before it sends the text. That probe compares the data with what
-// this Server has seen of the earlier run: see policy.go. If something is missing, it stores a marker, from which other
-// processes learn of the loss.
+// this Server has seen of the earlier run: see probe_policy.go. If something is missing, it stores a marker, from
+// which other processes learn of the loss.
 
 // maxHoldBack limits the time after a restart in which nothing is granted, so that a long TTL causes no long outage.
 const maxHoldBack = 30 * time.Second

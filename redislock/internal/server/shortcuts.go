@@ -9,12 +9,12 @@ type Shortcuts uint8
 
 // The shortcuts.
 const (
-	Merging        Shortcuts = 1 << iota // merge.go: under load, requests for different mutexes share a script
+	Merging        Shortcuts = 1 << iota // shortcuts_merge.go: under load, requests for different mutexes share a script
 	SharedRenewals                       // holds/sharedrenewals.go: renewals that are due together share a script
 	SharedLoading                        // script.go: after NOSCRIPT, only one request sends the script's text
 	InlineCalls                          // call.go: a call runs in its caller's goroutine if it surely returns in time
 	Workers                              // call.go: the goroutines of the other calls are reused
-	Gathering                            // merge.go: with Merging, requests that are ready together share a script at any load
+	Gathering                            // shortcuts_merge.go: with Merging, requests that are ready together merge at any load
 	FastPaths                            // script.go: a mutex that nobody else wants takes a short path through its script
 	Voting                               // holds/vote.go: a vote for a quorum also stores the token and reports the uptime
 

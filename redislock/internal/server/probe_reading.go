@@ -9,7 +9,7 @@ import (
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
 
-// This file has the requests of a probe. They fill in a reading, from which policy.go decides.
+// This file has the requests of a probe. They fill in a reading, from which probe_policy.go decides.
 
 var (
 	probeScript      = Load(common, "probe")

@@ -9,7 +9,8 @@ import (
 )
 
 // This file decides what follows from a probe, without I/O: whether backups are kept and where, whether grants wait, and
-// how many replicas can confirm them. reading.go gathers its input, and policy_test.go has a row for each rule.
+// how many replicas can confirm them. probe_reading.go gathers its input, and probe_policy_test.go has a row for each
+// rule.
 
 // reading is what a probe has read from a primary, and what its Server knew before.
 type reading struct {
