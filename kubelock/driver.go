@@ -45,13 +45,10 @@ type Options struct {
 	Logger *slog.Logger
 }
 
-type core = records.Driver
-
 // Driver is a [driver.Driver] for the Leases of one namespace, and is safe for concurrent use. It supports every kind of
-// lock, and implements Inspector, Watcher, Attacher, Resizer, Raiser, Limiter, Named and Examiner of package driver. Its
-// method Sweep runs the cleanup once.
+// lock, and implements Inspector, Watcher, Attacher, Resizer, Raiser, Limiter, Named and Examiner of package driver.
 type Driver struct {
-	*core
+	core   *records.Driver
 	api    *api
 	prefix string
 	closed func() // nil if the HTTP client is the caller's
