@@ -57,10 +57,26 @@ type Options = struct {
 	Logger *slog.Logger
 }
 
-// Driver keeps mutexes, and nothing else. It is safe for concurrent use, and has the methods of redislock.Driver except
-// Resize. Without Options.Fenced, Raise returns [errors.ErrUnsupported]. goredis.PlainDriver is the same type.
+// Driver keeps mutexes, and nothing else. It is safe for concurrent use. Without Options.Fenced, Raise returns
+// [errors.ErrUnsupported]. goredis.PlainDriver is the same type.
 //
-// [impl.Driver] describes its methods.
+// It is an alias of [impl.Driver], and has these methods:
+//
+//	Enter(ctx, request) (driver.Place, error)          driver.Driver
+//	Renew(ctx, holds) []error                          driver.Driver
+//	Release(ctx, hold, end) error                      driver.Driver
+//	Close() error                                      driver.Driver; it releases no hold
+//	Inspect(ctx, name) (driver.Record, error)          driver.Inspector
+//	List(ctx, prefix) iter.Seq2[driver.Record, error]  driver.Inspector
+//	Watch(ctx, name) (<-chan struct{}, error)          driver.Watcher
+//	Attach(ctx, request) (driver.Grant, error)         driver.Attacher
+//	Raise(ctx, hold, token) error                      driver.Raiser
+//	Limits() driver.Limits                             driver.Limiter
+//	Examine(ctx, ttl) []driver.Finding                 driver.Examiner
+//	Incarnation(ctx) (id, age, error)                  driver.Incarnated
+//	Survey(ctx) (driver.Survey, error)                 driver.Surveyed
+//	Deaf() error                                       why waiters are not notified through pub/sub, or nil
+//	Migrate(ctx, dryRun, report) error                 for pawl migrate only
 type Driver = impl.Driver
 
 // New makes a driver over a client, which stays the caller's: Close leaves it as it is. It does no I/O.

@@ -48,8 +48,8 @@ type Options = struct {
 	Logger         *slog.Logger
 }
 
-// Driver keeps mutexes (Exclusive), and nothing else. It is safe for concurrent use, and has the methods of
-// redislock.Driver, but for Resize. Without Options.Fenced, Raise returns errors.ErrUnsupported.
+// Driver keeps mutexes (Exclusive), and nothing else. It is safe for concurrent use. Without Options.Fenced, Raise
+// returns errors.ErrUnsupported.
 type Driver struct {
 	*common
 	server *server.Server

@@ -1,0 +1,2 @@
+// Package driver checks what the drivers of all modules must have in common, apart from the conformance suites.
+package driver
