@@ -2,8 +2,9 @@
 // locks. A check is added where its subject is known:
 //
 //   - A setting of one kind of backend: in the driver's method Examine ([driver.Examiner]). That is in the driver's
-//     examine*.go, for Redis in redislock/internal/server, and for files and memory in inspect.go. The layouts of
-//     sqllock/tables have no such method, so [backend.ExamineLayout] checks them.
+//     examine*.go, and for files and memory in inspect.go. The checks of Redis are in redislock/internal/server, and most of
+//     those of SQL in sqllock/internal/doctor. The layouts of sqllock/tables have no such method, so [backend.ExamineLayout]
+//     checks them.
 //   - What applies to every backend, such as the round trip time: in examine.go of this package.
 //   - A behaviour of locks, for --exercise: in checks.go of package exercise.
 package doctor
