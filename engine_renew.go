@@ -155,7 +155,8 @@ func (t *holdTimers) update(h *hold) {
 func (t *holdTimers) remove(h *hold) { heap.Remove(t, int(h.index)) }
 
 // renewalTime returns when to renew a hold whose last request was sent at sent: after a third of the TTL, moved to a
-// grid of thirtieths. So many holds share one request, and many clients do not share one instant.
+// grid of thirtieths. So many holds share one request, and many clients do not share one instant. Observers of other
+// processes rely on that rate: see driverkit.RenewalsPerTTL.
 func (t *holdTimers) renewalTime(sent driver.Instant, ttl time.Duration) driver.Instant {
 	step := max(ttl/30, time.Millisecond)
 	offset := driver.Instant(t.phase * float64(step))

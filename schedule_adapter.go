@@ -105,7 +105,7 @@ type jobLease struct {
 	target *target
 }
 
-func (l jobLease) Abort(r *scheduler.Record) error {
+func (l jobLease) Release(r *scheduler.Record) error {
 	if r == nil {
 		return l.abort()
 	}

@@ -12,8 +12,8 @@ import (
 	"github.com/pawl-lock/pawl/internal/scheduler/history"
 )
 
-// This file has the options of a job, with their checks and defaults. An option reaches the scheduler's decisions as a
-// field of due.Rules.
+// This file has the options of a job, with their checks and defaults. An option that a decision depends on becomes a field
+// of due.Rules, as Jitter does. One that affects only the run becomes a field of scheduler.Schedule, as Grace does.
 
 // ScheduleOptions change how ticks are treated. The zero value is the default.
 type ScheduleOptions struct {
@@ -68,7 +68,7 @@ func (s *Schedule) forCall(caller history.Caller) scheduler.Schedule {
 		Plan:       s.plan,
 		Periodic:   s.periodic,
 		SkipMissed: o.SkipMissed,
-		Jitter:     min(max(o.Jitter, 0), retry.Forever),
+		Jitter:     min(max(o.Jitter, 0), retry.Forever), // Try uses it without the check.
 		Attempts:   cmp.Or(o.Attempts, defaultAttempts),
 		Retries:    o.Retries,
 		RetryDelay: o.RetryDelay,

@@ -45,7 +45,7 @@ func (c *call) claimTick(ctx context.Context, claim *due.Claim) (*Turn, error) {
 
 	if claim.Rerun > 0 {
 		if err == nil { // A tick that no node has seen needs a record, or it could still be run beside its rerun.
-			err = lease.Abort(marked(record, history.SkipMark))
+			err = lease.Release(marked(record, history.SkipMark))
 		}
 		if err == nil || errors.Is(err, driver.ErrDone) {
 			lease, err = c.client.Locks.Acquire(ctx, c.once(jobname.OfClaim(c.name, claim.Tick, claim.Rerun)), tryOnly)

@@ -42,7 +42,7 @@ func (c *call) checkZone(ctx context.Context, tick time.Time) error {
 	}
 	switch {
 	case err == nil:
-		l.Abort(&Record{Keep: keep, Value: plan.EncodeZone(tick.Location())})
+		l.Release(&Record{Keep: keep, Value: plan.EncodeZone(tick.Location())})
 	case errors.Is(err, errors.ErrUnsupported):
 		c.client.warnOnce(jobname.Zone.Of(c.name), "pawl: the plan of a scheduled job uses each node's time zone, and this backend cannot check "+
 			"that they agree: "+zoneRemedy, "lock", c.name)

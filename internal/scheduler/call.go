@@ -21,7 +21,7 @@ type Schedule struct {
 	Name       string
 	Rules      due.Rules // with the plan as the user has given it
 	Grace      time.Duration
-	OptionsErr error // why the options are invalid. Try uses none that can be, and ignores it
+	OptionsErr error // why the options are invalid. Try ignores it, so Rules must be usable even then
 }
 
 // call is one call of Run, RunTick or Try. The node, the tickCall and the Turns of that call share it, and use it from one

@@ -100,7 +100,7 @@ func (c *call) lookUpWithoutResults(ctx context.Context, name string) (result []
 		var l Lease
 		l, err = c.client.Locks.Obtain(ctx, c.once(name), ModeWait)
 		if err == nil {
-			l.Abort(nil)
+			l.Release(nil)
 		}
 		return true
 	})

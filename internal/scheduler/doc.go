@@ -17,6 +17,6 @@
 // what a node does at its start and between two ticks, and operator*.go has the actions of an operator. store.go reads
 // and writes the entries of a job for all of them.
 //
-// The packages below this one do no I/O: due has the decisions, history the stored formats, plan the times of ticks, and
-// jobname the names in the backend.
+// The packages below this one send no requests: due has the decisions, history the stored formats, plan the times of ticks,
+// and jobname the names in the backend.
 package scheduler

@@ -27,7 +27,8 @@ var errGoexit = errors.New("the function ended its goroutine")
 //	it returned an error, or exceeded MaxHold         Failed       yes                  judge
 //	it panicked                                       Panicked     yes                  judge
 //	it returned an error at a shutdown                Interrupted  no                   judge
-//	it returned after the loss of a lease             Lost         if it returned nil   judge
+//	it returned after the loss of the mutex           Lost         if it returned nil   judge
+//	it returned an error after the loss of the tick   Lost         no                   judge
 //	it ended its goroutine                            Died         no                   invoke
 //	it has not stopped after the loss of the mutex    Failed       yes                  abandon
 //

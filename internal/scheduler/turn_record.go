@@ -47,7 +47,7 @@ func (t *Turn) recordTick(run *history.Run) error {
 	if run != nil && run.Outcome == history.Succeeded {
 		t.record = marked(t.record, history.SuccessMark)
 	}
-	err := t.tickLease.Abort(t.record)
+	err := t.tickLease.Release(t.record)
 	if driverkit.IsAny(err, lockerr.ErrLost, lockerr.ErrUnknown) && !errors.Is(err, driver.ErrClosed) {
 		t.recordedLate = t.recordLate(run)
 	}

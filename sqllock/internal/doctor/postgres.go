@@ -6,7 +6,8 @@ import (
 	"github.com/pawl-lock/pawl/internal/drivers/checkup"
 )
 
-// This file checks the settings of PostgreSQL that could lose a lock.
+// This file checks the settings of PostgreSQL that could lose a lock. It gets only the settings that the statement
+// "settings" in sqllock/postgres.sql lists, so add a new one there too.
 
 // ExaminePostgres checks the server's role, durability and replication.
 func (db Database) ExaminePostgres(ctx context.Context, l *checkup.List) {

@@ -1,12 +1,17 @@
 // Package doctor is the subcommand pawl doctor. It examines the configuration of a backend, and with --exercise tries its
 // locks. A check is added where its subject is known:
 //
-//   - A setting of one kind of backend: in the driver's method Examine ([driver.Examiner]). That is in the driver's
-//     examine*.go, and for files and memory in inspect.go. The checks of Redis are in redislock/internal/server, and most of
-//     those of SQL in sqllock/internal/doctor. The layouts of sqllock/tables have no such method, so [backend.ExamineLayout]
-//     checks them.
+//   - A setting of one kind of backend: in its driver's method Examine ([driver.Examiner]), as listed below.
 //   - What applies to every backend, such as the round trip time: in examine.go of this package.
 //   - A behaviour of locks, for --exercise: in checks.go of package exercise.
+//
+// The checks of each backend are in these files:
+//
+//	Redis                   redislock/internal/server/examine*.go
+//	SQL                     sqllock/internal/doctor, with their statements in sqllock/*.sql; sqllock/examine.go calls them
+//	sqllock/tables          cmd/pawl/internal/backend/layout.go
+//	files, memory           inspect.go of the driver
+//	the others              examine.go of the driver
 package doctor
 
 import (
