@@ -24,8 +24,8 @@ type Schedule struct {
 	OptionsErr error // why the options are invalid. Try ignores it, so Rules must be usable even then
 }
 
-// call is one call of Run, RunTick or Try. The node, the tickCall and the Turns of that call share it, and use it from one
-// goroutine at a time.
+// call is one call of Run, RunTick or Try. The node, the tickCall and the Turns of that call share it. Its fields do
+// not change once the call has begun.
 type call struct {
 	client *Client
 	name   string
@@ -33,7 +33,7 @@ type call struct {
 	rules  due.Rules
 	grace  time.Duration
 
-	slot     *slots.Slot // held during each step that sends requests
+	slot     *slots.Slot // bounds the requests of all jobs of the client: see package slots
 	store    jobStore
 	recorder *recorder
 	failures *retry.Loop // logs the failures of Run, and decides which of them end it; nil in the other calls

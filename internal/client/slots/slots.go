@@ -109,14 +109,18 @@ func (s *Slot) Yield(ctx context.Context, step Step, wait func() (resume bool)) 
 	return wait()
 }
 
-// Forfeit releases s for the rest of its step, one of whose requests has had no response for the given time. Any
+// Forfeit releases s during a step, one of whose requests has had no response for the given time. Any
 // goroutine may call it.
 func (s *Slot) Forfeit(silence time.Duration) {
 	s.Observe(silence, true)
 	s.release()
 }
 
-// Waited reports whether s was not free the last time that Do or Yield needed it.
+// Regain waits for s as Do does if its step has forfeited it, and otherwise returns at once. A step calls it between its
+// parts, so that one slow request does not exempt all others from the bound.
+func (s *Slot) Regain(ctx context.Context, step Step) { s.acquire(ctx, step) }
+
+// Waited reports whether s was not free the last time that Do, Yield or Regain needed it.
 func (s *Slot) Waited() bool {
 	s.pool.mu.Lock()
 	defer s.pool.mu.Unlock()

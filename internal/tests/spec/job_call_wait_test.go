@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -107,6 +108,30 @@ func TestCallThatWasBlockedNamesTheRunThatHasSucceededSince(t *testing.T) {
 		wantText(t, err, "has succeeded in attempt 1")
 		_, namesMutex := errors.AsType[*pawl.HeldError](err)
 		want(t, "it wraps the response of the mutex", namesMutex, false)
+	})
+}
+
+// The history forgets the other node's start, as it does if that node stops before it calls the function.
+func TestSkippedCallNamesNoRunThatHasNotStarted(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		f.until("59m")
+		var other sync.WaitGroup
+		defer other.Wait()
+		first := f.addIdle()
+		other.Go(func() { byRunTick(first.locks.Schedule("job", time.Hour), f.epoch, hangs) })
+		f.until("59m1s")
+		time.AfterFunc(2*time.Minute, func() {
+			first.Break(errCertain)
+			f.rewriteHistory(func(h *history.History) { *h = history.History{Version: h.Version, Caller: h.Caller} })
+			f.backend.Expire("job")
+			f.backend.Expire(jobname.OfClaim("job", f.epoch, 0))
+		})
+
+		err := f.call(pawl.ScheduleOptions{}, time.Hour, failJob)
+		wantTickError(t, err, pawl.TickSkipped)
+		if e, ok := errors.AsType[*pawl.TickError](err); ok && e.Run != nil {
+			t.Errorf("it names the run %+v", e.Run)
+		}
 	})
 }
 

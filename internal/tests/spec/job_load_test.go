@@ -306,3 +306,44 @@ func TestPollsOfASilentShardDoNotStopOthers(t *testing.T) {
 		check()
 	})
 }
+
+// One read of the job takes 2.5 s, so its slot passes to the other jobs, whose first requests end after 4 s.
+func TestJobThatHasLostItsSlotQueuesBeforeItsNextPart(t *testing.T) {
+	for name, c := range map[string]struct {
+		slowRead string
+		start    func(*site, *pawl.Client)
+	}{
+		"the start of a node": {"@job-pause:", func(s *site, locks *pawl.Client) { locks.ScheduleOn("job", dailyAt(3)).Run(s.ctx, nothing) }},
+		"the start of a run":  {"@job-pause:", func(s *site, locks *pawl.Client) { locks.Schedule("job", 30*time.Second).Run(s.ctx, nothing) }},
+		"a try of RunTick":    {"@job:", func(s *site, locks *pawl.Client) { byRunTick(locks.Schedule("job", time.Hour), s.epoch, nothing) }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withSite(t, func(s *site) {
+				p := s.addServer(0)
+				var wasSlow atomic.Bool
+				var historyReads atomic.Int32 // after the slow read
+				p.fault.Store(new(func(_ context.Context, name string) error {
+					switch {
+					case strings.Contains(name, "other"):
+						time.Sleep(1900 * time.Millisecond)
+					case name == c.slowRead+"job" && !wasSlow.Swap(true):
+						time.Sleep(2500 * time.Millisecond)
+					case name == "@job:job":
+						historyReads.Add(1)
+					}
+					return nil
+				}))
+				s.jobs.Go(func() { c.start(s, p.locks) })
+				s.until(2100 * time.Millisecond)
+				for i := range 8 {
+					s.jobs.Go(func() { byRunTick(p.locks.Schedule(fmt.Sprint("other", i), time.Hour), s.epoch, nothing) })
+				}
+
+				s.until(3900 * time.Millisecond)
+				want(s, "reads without a slot", historyReads.Load(), int32(0))
+				s.until(25 * time.Second)
+				want(s, "it has gone on", historyReads.Load() > 0, true)
+			})
+		})
+	}
+}
