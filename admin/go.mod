@@ -3,7 +3,7 @@ module github.com/pawl-lock/pawl/admin
 go 1.27.0
 
 require (
-	github.com/pawl-lock/pawl v0.0.0-20270109174900-2b73412b61cf
+	github.com/pawl-lock/pawl v0.0.0-20270110004533-b8fab4a1a220
 	maragu.dev/gomponents v1.4.0
 )
 
