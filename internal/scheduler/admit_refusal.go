@@ -10,8 +10,8 @@ import (
 
 // This file says why the rules have refused a tick.
 
-// Blocked is the Reason of a Refusal if the job's mutex is held.
-const Blocked due.Reason = "blocked"
+// Blocked is the Reason of a Refusal if the job's mutex is held. It has no type, since pawl.TickBlocked has none.
+const Blocked = "blocked"
 
 // Refusal says why a call has not run a tick. It is no error, so it reaches a user only through [Reporter.TickError].
 type Refusal struct {
