@@ -3,7 +3,7 @@ module github.com/pawl-lock/pawl/otel
 go 1.27.0
 
 require (
-	github.com/pawl-lock/pawl v0.0.0-20270110004533-b8fab4a1a220
+	github.com/pawl-lock/pawl v0.0.0-20270110004700-9d3be7c99bab
 	go.opentelemetry.io/otel v1.48.0
 	go.opentelemetry.io/otel/metric v1.48.0
 	go.opentelemetry.io/otel/trace v1.48.0

@@ -4,7 +4,7 @@ go 1.27.0
 
 require (
 	github.com/go-zookeeper/zk v1.0.4
-	github.com/pawl-lock/pawl v0.0.0-20270110004533-b8fab4a1a220
+	github.com/pawl-lock/pawl v0.0.0-20270110004700-9d3be7c99bab
 )
 
 require golang.org/x/text v0.45.0 // indirect
