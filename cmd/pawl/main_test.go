@@ -38,6 +38,7 @@ func TestMain(m *testing.M) {
 			os.Unsetenv(name)
 		}
 		testkit.IsolateFromClouds()
+		testkit.UseFarZone()
 		flag.Set("test.parallel", "12") // these tests wait for other processes and for time to pass
 		os.Setenv("GORACE", "atexit_sleep_ms=0 "+os.Getenv("GORACE"))
 		signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP) // under nohup, what is started here would ignore it too
@@ -65,6 +66,7 @@ func runScripts(t *testing.T, dir string, server func(*testscript.TestScript, bo
 			e.Setenv("HOME", filepath.Join(e.WorkDir, "home"))
 			e.Setenv("XDG_STATE_HOME", filepath.Join(e.WorkDir, "state"))
 			e.Setenv("SHELL", "/bin/sh")
+			e.Setenv("TZ", testkit.FarZone)
 			e.Setenv("GORACE", os.Getenv("GORACE"))
 			t := e.T().(testing.TB)
 			e.Values["t"] = t
