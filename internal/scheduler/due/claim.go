@@ -230,7 +230,6 @@ func (r Rules) Attempt(next history.Run, h *history.History, lost *history.Run) 
 	}
 	next.Attempt = next.FirstAttempt() + starts - 1
 	next.Outcome = history.Failed
-	next.Error = fmt.Sprintf("the tick %s has no attempts left: its node died or lost the lock in attempt %d of %d",
-		plan.Format(next.Tick), next.Attempt, next.Attempt)
+	next.Error = fmt.Sprintf("it has no attempts left: its node died or lost the lock in attempt %d of %d", next.Attempt, next.Attempt)
 	return next
 }

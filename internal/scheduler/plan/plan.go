@@ -94,8 +94,21 @@ func Last(p Plan, now time.Time) time.Time {
 	return time.Time{}
 }
 
-// Format returns a tick as it appears in names and messages.
+// Format returns a tick as it is stored, also in names.
 func Format(tick time.Time) string { return tick.UTC().Format(time.RFC3339Nano) }
+
+// Local returns a tick as it appears in messages: in the zone of the process, as the times in logs do.
+func Local(tick time.Time) string { return tick.Local().Format(time.RFC3339Nano) }
+
+// InZoneOfRun returns tick in the zone in which p computes it for a node of this process, whatever zone it has now.
+func InZoneOfRun(p Plan, tick time.Time) time.Time {
+	p = In(p, time.Local)
+	computed := p.Next(tick.Add(-1))
+	if computed.IsZero() { // It is a tick of an earlier plan, and p has ended.
+		computed = Last(p, tick)
+	}
+	return tick.In(computed.Location())
+}
 
 // MaxClockSkew is how far the clocks of a job's nodes may differ.
 const MaxClockSkew = time.Hour

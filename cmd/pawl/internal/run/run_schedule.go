@@ -161,7 +161,7 @@ func (inv *invocation) runTick(d driver.Driver, c *pawl.Client, signals chan os.
 			return inv.interrupted(sig)
 		}
 		if tick := pawl.Tick(ctx); !tick.Equal(inv.tick) {
-			inv.g.Log.DetailOrTerminal("%q: rerunning the tick %s, as requested", inv.name, plan.Format(tick))
+			inv.g.Log.DetailOrTerminal("%q: rerunning the tick %s, as requested", inv.name, plan.Local(tick))
 			inv.tick = tick
 		}
 		mutex := pawl.FromContext(ctx, inv.name)
@@ -236,7 +236,7 @@ func (inv *invocation) tickWait() time.Duration { return max(inv.wait-inv.waitUs
 // beginTickWait lets a signal call cancel. The returned function ends that, and returns the signal or nil; it may be
 // called again. Only a terminal shows the wait: it is normal, and cron would mail a message.
 func (inv *invocation) beginTickWait(signals <-chan os.Signal, cancel context.CancelCauseFunc) func() os.Signal {
-	tick := inv.tick.UTC().Format(time.RFC3339)
+	tick := plan.Local(inv.tick)
 	inv.g.Log.Detail("%q: this call belongs to the tick %s", inv.name, tick)
 	if term.IsTerminal(int(os.Stderr.Fd())) && inv.wait > 0 && !inv.g.Log.Quiet && inv.g.Log.Format != "json" {
 		inv.g.Log.SetStatus("pawl: waiting for the tick " + tick)
