@@ -12,7 +12,8 @@ import (
 
 // This file has the history of a scheduled job as callers see it. Package internal/scheduler/history has its stored form.
 
-// Job is the history of a [Schedule]. It is kept in the backend, so it is the same on every node.
+// Job is the history of a [Schedule]. It is kept in the backend, so it is the same on every node. Its times are in
+// UTC, whatever zone [Tick] has.
 type Job struct {
 	Name        string
 	Running     *JobRun // the run in progress, or nil
@@ -44,7 +45,23 @@ type Job struct {
 	// waits between its ticks.
 	External bool
 
+	Ticks TickCounts
+
 	stored *storedJob // a pointer, so that Job is comparable
+}
+
+// TickCounts counts the ticks of a job that wait for an operator or a node, including those that its lists leave out.
+type TickCounts struct {
+	Outstanding int // see [Job.OutstandingTicks]
+	Requested   int // their reruns wait for a node
+
+	// Dropped is the number of further ticks, from FirstDropped to LastDropped, that were outstanding when the history had
+	// no more room. They cannot be rerun, and are counted until [Client.DismissTicks] is called for all ticks.
+	//
+	// The history has room for 100 outstanding ticks, and about 60 series of earlier ones. A series is any number of
+	// consecutive ticks with the same outcome and attempt. Ticks without a regular pattern take more room: about 600 fit.
+	Dropped                   int
+	FirstDropped, LastDropped time.Time
 }
 
 // storedJob is the entries of a job at the time when they were read.
@@ -56,6 +73,9 @@ type storedJob struct {
 // OutstandingTicks returns the ticks that have failed, or were skipped although nobody chose that, the latest first. Each
 // stays outstanding until it succeeds or [Client.DismissTicks] dismisses it, also while its rerun is requested or running.
 // A tick that a pause or SkipMissed has skipped is not outstanding, and neither is a run that a node is going to take over.
+//
+// Of more than 200 ticks it may return only a part, as [Job.RerunnableTicks] does, but never none. [Job.Ticks] has their
+// number, and [Job.AllOutstandingTicks] yields all.
 func (j Job) OutstandingTicks() []JobRun {
 	ticks := j.RerunnableTicks()
 	if j.Running != nil {
@@ -66,6 +86,22 @@ func (j Job) OutstandingTicks() []JobRun {
 	return ticks
 }
 
+// AllOutstandingTicks yields every outstanding tick, the oldest first. It sends no request.
+func (j Job) AllOutstandingTicks() iter.Seq[JobRun] {
+	return func(yield func(JobRun) bool) {
+		if j.stored == nil {
+			return
+		}
+		for _, g := range j.stored.Groups(j.stored.read) {
+			for i := 0; g.Outstanding && i < g.Len(); i++ {
+				if !yield(j.stored.tick(j.stored.Status(g.At(i), j.stored.read))) {
+					return
+				}
+			}
+		}
+	}
+}
+
 func latestFirst(a, b JobRun) int { return b.Tick.Compare(a.Tick) }
 
 // RerunnableTicks returns the ticks that [Client.RerunJob] accepts unless the job is paused, the latest first. Each is
@@ -73,8 +109,10 @@ func latestFirst(a, b JobRun) int { return b.Tick.Compare(a.Tick) }
 // take it over. One with the outcome "succeeded" has a request for its repeat.
 //
 // A job remembers a tick for 30 further ticks and an hour, and an outstanding or a dismissed one until it has had no node
-// for 30 ticks. It has room for the last 100 outstanding ticks, and for at least 30 others. It keeps the node and the
-// error only of the runs in [Job.Recent].
+// for 30 ticks. Of the others it has room for at least 30. It keeps the node and the error only of the runs in [Job.Recent].
+//
+// The list has the latest 100 outstanding or dismissed ticks, and at least 100 earlier ones: first those with a request,
+// and then the oldest that are outstanding. [Job.RerunnableTick] also finds the rest.
 func (j Job) RerunnableTicks() []JobRun {
 	if j.stored == nil || j.stored.History.Caller == history.ByTry {
 		return nil
@@ -84,11 +122,39 @@ func (j Job) RerunnableTicks() []JobRun {
 		ticks = append(ticks, j.stored.tick(s))
 	}
 	before := j.stored.History.TickBeforeJob()
-	if !before.IsZero() && !j.stored.Status(before, j.stored.read).Rerunnable {
-		ticks = append(ticks, *jobRunOf(&history.Run{Tick: before, Outcome: history.Skipped, Skip: history.BeforeJob}))
+	if run, ok := j.RerunnableTick(before); ok && !j.stored.Status(before, j.stored.read).Rerunnable {
+		ticks = append(ticks, run)
 	}
 	slices.SortFunc(ticks, latestFirst)
 	return ticks
+}
+
+// RerunnableTick returns one tick as [Job.RerunnableTicks] shows it, or false if it cannot be rerun.
+func (j Job) RerunnableTick(tick time.Time) (_ JobRun, ok bool) {
+	if j.stored == nil || j.stored.History.Caller == history.ByTry || tick.IsZero() {
+		return JobRun{}, false
+	}
+	switch s := j.stored.Status(tick, j.stored.read); {
+	case s.Rerunnable:
+		return j.stored.tick(s), true
+	case tick.Equal(j.stored.History.TickBeforeJob()):
+		return *jobRunOf(&history.Run{Tick: tick.UTC(), Outcome: history.Skipped, Skip: history.BeforeJob}), true
+	}
+	return JobRun{}, false
+}
+
+func (j *storedJob) counts() TickCounts {
+	dropped := j.Dropped()
+	counts := TickCounts{Dropped: dropped.Ticks, FirstDropped: dropped.First, LastDropped: dropped.Last}
+	for _, g := range j.Groups(j.read) {
+		if g.Outstanding {
+			counts.Outstanding += g.Len()
+		}
+		if g.IsRequested() {
+			counts.Requested += g.Len()
+		}
+	}
+	return counts
 }
 
 // tick returns the last attempt of a tick as RerunnableTicks shows it.
@@ -246,7 +312,7 @@ func jobOf(name string, e *history.Entries) Job {
 	h, stored := &e.History, &storedJob{e, time.Now()}
 	job := Job{Name: name, Running: stored.run(h.Running), Last: stored.run(h.Last), LastSuccess: jobRunOf(h.Success),
 		LastFailure: stored.run(h.LastFailure()), Next: h.Next, Jitter: h.Jitter, Pause: jobPauseOf(e.Pause),
-		Expression: h.Expression, Zone: h.Zone, External: h.Caller != history.ByRun}
+		Expression: h.Expression, Zone: h.Zone, External: h.Caller != history.ByRun, Ticks: stored.counts()}
 	if h.Version > 0 {
 		job.stored = stored
 	}

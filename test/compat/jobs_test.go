@@ -2,9 +2,11 @@ package compat
 
 import (
 	"strings"
+	"testing"
 	"time"
 
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
+	"github.com/pawl-lock/pawl/redislock/redistest"
 )
 
 const day = 24 * time.Hour
@@ -103,18 +105,46 @@ func nodesShareTicks(p pair) {
 		if time.Since(begin) > timeout {
 			p.Fatalf("no rerun has succeeded, even with a period of %v", period/2)
 		}
-		name, successes := newName(), map[string]int{}
+		name := newName()
 		for _, node := range []*peer{p.first, p.second} {
 			node.start(request{Op: "serve-job", Name: name, TTL: period, Wait: ticksPerRound * period})
 		}
-		for line := range strings.Lines(p.first.result().Value + p.second.result().Value) {
-			tick, attempt, _ := strings.Cut(strings.TrimSpace(line), " ")
-			if successes[tick]++; successes[tick] > 1 {
-				p.Fatalf("VIOLATION: the tick %s has succeeded again, in attempt %s", tick, attempt)
-			}
-			if attempt != "1" {
-				reruns++
-			}
+		reruns = countReruns(p.T, p.first.result().Value+p.second.result().Value)
+	}
+}
+
+// countReruns checks that no tick has succeeded twice in the results of serve-job, and counts the later attempts.
+func countReruns(t *testing.T, results string) (reruns int) {
+	successes := map[string]int{}
+	for line := range strings.Lines(results) {
+		tick, attempt, _ := strings.Cut(strings.TrimSpace(line), " ")
+		if successes[tick]++; successes[tick] > 1 {
+			t.Fatalf("VIOLATION: the tick %s has succeeded again, in attempt %s", tick, attempt)
+		}
+		if attempt != "1" {
+			reruns++
 		}
 	}
+	return reruns
+}
+
+// A node of the latest release knows only the last 100 outstanding ticks, and drops the others from the history.
+func TestProcessesShareALongBacklog(t *testing.T) {
+	t.Parallel()
+	const period, missed = 40 * time.Millisecond, 150
+	l := layout{driver: "redis", address: redistest.Start(t).URL}
+	eachDirection(t, latest.tree(t), func(t *testing.T, first, second *tree) {
+		a, b := l.connect(t, first, longTTL), l.connect(t, second, longTTL)
+		serve := request{Op: "serve-job", Name: newName(), TTL: period, Wait: 10 * period}
+		successes := a.do(serve).Value
+		time.Sleep(missed * period)
+		successes += a.do(serve).Value
+
+		serve.Wait = 100 * period
+		a.start(serve)
+		b.start(serve)
+		if countReruns(t, successes+a.result().Value+b.result().Value) == 0 {
+			t.Error("no rerun has succeeded")
+		}
+	})
 }

@@ -29,6 +29,15 @@ type JobJSON struct {
 	External         bool       `json:"external"`
 
 	RerunnableTicks []*runJSON `json:"rerunnable_ticks"`
+
+	Outstanding int          `json:"outstanding"` // OutstandingTicks may list only a part
+	Dropped     *droppedJSON `json:"dropped"`
+}
+
+type droppedJSON struct {
+	Ticks int       `json:"ticks"`
+	First time.Time `json:"first"`
+	Last  time.Time `json:"last"`
 }
 
 type pauseJSON struct {
@@ -62,7 +71,11 @@ func (j *Job) JSON() JobJSON {
 		Running: runJSONOf(j.Running), Last: runJSONOf(j.Last), LastSuccess: runJSONOf(j.LastSuccess),
 		LastFailure: runJSONOf(j.LastFailure), Recent: runsJSONOf(j.Recent()), Rerunnable: runJSONOf(j.Rerunnable),
 		OutstandingTicks: runsJSONOf(j.OutstandingTicks()), RerunnableTicks: runsJSONOf(j.RerunnableTicks()),
-		RerunRequested: j.RerunRequested, External: j.External, Expression: j.Expression, Zone: j.Zone}
+		RerunRequested: j.RerunRequested, External: j.External, Expression: j.Expression, Zone: j.Zone,
+		Outstanding: j.Outstanding}
+	if t := j.Ticks; t.Dropped > 0 {
+		out.Dropped = &droppedJSON{t.Dropped, t.FirstDropped, t.LastDropped}
+	}
 	if p := j.Pause; p != nil {
 		out.Pause = &pauseJSON{By: p.By, Reason: p.Reason, Since: p.Since}
 	}

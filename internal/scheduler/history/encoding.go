@@ -3,6 +3,7 @@ package history
 import (
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -35,6 +36,9 @@ func (h *History) Retention(now time.Time) time.Duration {
 			keep = max(keep, s.Tick.Add(s.Keep).Sub(now))
 		}
 	}
+	for _, s := range h.Backlog {
+		keep = max(keep, s.Keep)
+	}
 	if h.Running != nil {
 		keep = max(keep, h.Running.Tick.Add(h.Keep(nil, h.Running.Tick)).Sub(now))
 	}
@@ -66,7 +70,7 @@ func decode[T any](value []byte) (entry T, version int64, ok bool) {
 // Decode returns the history that is stored as value, or an empty one if value is nil.
 func Decode(value []byte) (History, error) {
 	h, version, ok := decode[History](value)
-	if !ok {
+	if !ok || slices.ContainsFunc(h.Backlog, func(s Series) bool { return !s.isValid() }) {
 		return History{}, ErrDamaged
 	}
 	h.Version = version
@@ -119,8 +123,8 @@ func Truncate(s string, limit int) string {
 	return strings.ToValidUTF8(s, "")
 }
 
-// series is the stored form of states that differ only in their ticks, which are evenly spaced. All get the longest Keep.
-type series struct {
+// evenSeries is the stored form of States that differ only in their ticks, which are evenly spaced. All get the longest Keep.
+type evenSeries struct {
 	State
 	More int           `json:"more,omitempty"` // the number of ticks after the first
 	Step time.Duration `json:"step,omitempty"`
@@ -130,30 +134,30 @@ type series struct {
 const maxSeries = RememberedTicks + 1
 
 // MarshalJSON encodes the states as series.
-func (all States) MarshalJSON() ([]byte, error) { return json.Marshal(all.series()) }
+func (all States) MarshalJSON() ([]byte, error) { return json.Marshal(all.evenSeries()) }
 
-func (all States) series() []series {
-	stored := []series{}
+func (all States) evenSeries() []evenSeries {
+	stored := []evenSeries{}
 	for i, s := range all {
 		if i > 0 {
 			last := &stored[len(stored)-1]
 			step := s.Tick.Sub(all[i-1].Tick)
 			same := s
 			same.Tick, same.Keep = last.Tick, last.Keep
-			if same == last.State && (last.More == 0 || last.Step == step) {
+			if same == last.State && (last.More == 0 || last.Step == step) && last.More < maxStates {
 				last.More++
 				last.Step, last.Keep = step, max(last.Keep, s.Keep)
 				continue
 			}
 		}
-		stored = append(stored, series{State: s})
+		stored = append(stored, evenSeries{State: s})
 	}
 	return stored
 }
 
 // UnmarshalJSON decodes the result of MarshalJSON.
 func (all *States) UnmarshalJSON(text []byte) error {
-	var stored []series
+	var stored []evenSeries
 	if err := json.Unmarshal(text, &stored); err != nil {
 		return err
 	}

@@ -76,6 +76,10 @@ type History struct {
 	Gaps       []time.Duration `json:"gaps,omitempty"`        // between the ticks from Pending on; the last one repeats, and 0 ends the plan
 	Before     *State          `json:"before,omitempty"`      // see TickBeforeJob
 	SkipMissed *bool           `json:"skip_missed,omitempty"` // the option of the last writer
+	Backlog    Backlog         `json:"backlog,omitempty"`
+	Dropped    Dropped         `json:"dropped,omitzero"`
+
+	earlierSkips []Skip // for KeepEarlierSkips
 }
 
 // Run is one run of the job's function.

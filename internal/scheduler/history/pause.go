@@ -42,6 +42,15 @@ func (p *Pause) End(now time.Time) {
 	*p = Pause{Version: p.Version, Past: past[:min(len(past), maxRecent)]}
 }
 
+// bounds returns the times at which the job was paused or resumed.
+func (p *Pause) bounds() []time.Time {
+	bounds := []time.Time{p.Since}
+	for _, s := range p.Past {
+		bounds = append(bounds, s.From, s.Until)
+	}
+	return bounds
+}
+
 // Covers reports whether the job is paused, or was paused at tick.
 func (p *Pause) Covers(tick time.Time) bool { return p.Active || p.WasActive(tick) }
 

@@ -8,7 +8,8 @@ import (
 // This file has an operator's requests and dismissals, and says what they mean for a tick. Operators never write the
 // history, since the write of a node would undo theirs.
 
-// Request asks for one more run of a tick that has failed or was skipped. Each tick has an entry for that.
+// Request asks for one more run of a tick that has failed or was skipped. Each tick has an entry for that,
+// unless it was requested together with others of the backlog.
 type Request struct {
 	Version int64 `json:"-"` // the time of the request in microseconds; 0 if nothing is stored
 
@@ -24,8 +25,12 @@ func (r Request) Names(s Status) bool { return r.Tick.Equal(s.Tick) && r.Attempt
 type Actions struct {
 	Request // the last one. Unless its tick has an entry too, it lapses at the next tick
 
-	Dismissed []Request      `json:"dismissed,omitempty"`
+	Dismissed Ranges         `json:"dismissed,omitempty"`
 	Extra     []ExtraRequest `json:"extra,omitempty"`
+
+	// An operator that does not know these fields drops them.
+	Requested Ranges  `json:"requested,omitempty"` // also the ticks that have an entry
+	Dropped   Dropped `json:"dropped,omitzero"`    // those of the history, when they were dismissed
 }
 
 // ExtraRequest is for a tick that nobody has missed, so that the history need not know it: one that has succeeded, or the
@@ -38,8 +43,11 @@ type ExtraRequest struct {
 	Until     time.Time `json:"until"` // when the job forgets the tick, and could no longer tell that the run has happened
 }
 
-// MaxExtra bounds the size of the Actions.
-const MaxExtra = 30
+// MaxExtra and MaxRanges bound the size of the Actions.
+const (
+	MaxExtra  = 30
+	MaxRanges = 1000
+)
 
 // ExtraFor returns the extra request for tick, or nil.
 func (a *Actions) ExtraFor(tick, now time.Time) *ExtraRequest {
@@ -59,31 +67,60 @@ type Entries struct {
 	Requests []Request // those of single ticks, as far as they were read
 }
 
-// Status is History.Status with what operators have done.
+// Status is History.Status with what operators have done. A request lapses before the record of its run could expire.
 func (e *Entries) Status(tick, now time.Time) Status {
 	s := e.History.Status(tick, now)
 	if (s.Skip == Missed || s.Skip == Overlap) && e.Pause.WasActive(tick) { // No node has seen that pause.
 		s.Skip, s.Outstanding = Paused, false
 	}
 	names := func(r Request) bool { return r.Names(s) }
-	if s.Rerunnable && slices.ContainsFunc(e.Actions.Dismissed, names) {
+	if s.Rerunnable && e.Actions.Dismissed.find(s) != nil {
 		s.Dismissed, s.Outstanding, s.AwaitsTakeover = true, false, false
 	}
 
-	extra := e.Actions.ExtraFor(tick, now)
+	extra, requested := e.Actions.ExtraFor(tick, now), e.Actions.Requested.find(s)
 	switch i := slices.IndexFunc(e.Requests, names); {
 	case extra != nil && s.Outcome == Succeeded && extra.Names(s):
 		s.Rerunnable, s.RequestedAt = true, extra.At
 	case extra != nil && !s.HasBegun():
 		s.Run = extra.lastAttempt()
 		s.Rerunnable, s.Outstanding, s.RequestedAt = true, false, extra.At
-	case !s.Rerunnable:
-	case i >= 0 && now.Sub(e.Requests[i].time()) < s.keep: // The record of its run would last that long.
+	case !s.Rerunnable, s.Dismissed:
+	case requested != nil && !e.History.hasLapsed(s, requested.At, now):
+		s.RequestedAt = requested.At
+	case i >= 0 && now.Sub(e.Requests[i].time()) < s.keep:
 		s.RequestedAt = e.Requests[i].time()
 	case names(e.Actions.Request) && tick.Equal(e.History.LatestRerunnable(now)):
 		s.RequestedAt = e.Actions.time()
 	}
 	return s
+}
+
+// hasLapsed reports whether a request for s has waited too long for a node. The nodes serve the oldest tick first, so the
+// time that they spend on earlier ticks does not count: no rerun of s can have begun meanwhile.
+func (h *History) hasLapsed(s Status, requested, now time.Time) bool {
+	isProgress := func(r *Run) bool {
+		return r != nil && r.Requested && r.Tick.Before(s.Tick) && now.Sub(r.Started) < s.keep
+	}
+	if now.Sub(requested) < s.keep || isProgress(h.Running) || isProgress(h.Last) {
+		return false
+	}
+	return !slices.ContainsFunc(h.Earlier, func(r Run) bool { return isProgress(&r) })
+}
+
+// TicksToRead returns the ticks whose entries may have a request that the Actions do not show.
+func (e *Entries) TicksToRead(now time.Time) (ticks []time.Time) {
+	for _, state := range e.History.States {
+		s := e.Status(state.Tick, now)
+		isRecent := now.Sub(e.Actions.time()) < s.keep // The actions are written after each request.
+		if s.Rerunnable && !s.Dismissed && isRecent && e.Actions.Requested.find(s) == nil {
+			ticks = append(ticks, s.Tick)
+		}
+	}
+	if run := e.History.Running; run != nil { // A takeover may end with the attempt that a request names.
+		ticks = append(ticks, run.Tick)
+	}
+	return ticks
 }
 
 func (r Request) time() time.Time { return time.UnixMicro(r.Version).UTC() }
@@ -95,44 +132,29 @@ func (r ExtraRequest) lastAttempt() Run {
 	return Run{Tick: r.Tick, Outcome: Skipped, Skip: BeforeJob}
 }
 
-// Rerunnable returns the status of each tick that can be rerun, the oldest first.
-func (e *Entries) Rerunnable(now time.Time) []Status {
-	var ticks []time.Time
-	for _, s := range e.History.States {
-		ticks = append(ticks, s.Tick)
+// AddRequest notes a request for the rerun of g. If that is one tick, it also gets an entry of its own.
+func (a *Actions) AddRequest(g Group, now time.Time) {
+	if g.Len() == 1 {
+		a.Tick, a.Attempt = g.Tick, g.Attempt
 	}
-	for _, r := range e.Actions.Extra {
-		ticks = append(ticks, r.Tick)
-	}
-	slices.SortFunc(ticks, time.Time.Compare)
-
-	var all []Status
-	for _, tick := range slices.CompactFunc(ticks, time.Time.Equal) {
-		if s := e.Status(tick, now); s.Rerunnable {
-			all = append(all, s)
-		}
-	}
-	return all
-}
-
-// AddRequest notes a request for the rerun of s, which gets an entry of its own.
-func (a *Actions) AddRequest(s Status) {
-	a.Tick, a.Attempt = s.Tick, s.Attempt
-	a.Dismissed = slices.DeleteFunc(a.Dismissed, func(r Request) bool { return r.Tick.Equal(s.Tick) })
+	a.Dismissed = a.Dismissed.without(g)
+	a.Requested = append(a.Requested.without(g), rangeOf(g, now.Truncate(time.Microsecond)))
 }
 
 // AddExtra adds r, in place of an earlier request for its tick.
 func (a *Actions) AddExtra(r ExtraRequest) {
-	a.Dismissed = slices.DeleteFunc(a.Dismissed, func(o Request) bool { return o.Tick.Equal(r.Tick) })
+	g := Group{Status: Status{Run: Run{Tick: r.Tick}}}
+	a.Dismissed, a.Requested = a.Dismissed.without(g), a.Requested.without(g)
 	a.Extra = append(slices.DeleteFunc(a.Extra, func(o ExtraRequest) bool { return o.Tick.Equal(r.Tick) }), r)
 }
 
-// Withdraw removes any request for s that has not been served, apart from the entry of its tick.
-func (a *Actions) Withdraw(s Status) {
-	if a.Names(s) {
+// Withdraw removes any request for g that has not been served, apart from the entry of its tick.
+func (a *Actions) Withdraw(g Group) {
+	if a.Names(g.Status) {
 		a.Tick, a.Attempt = time.Time{}, 0
 	}
-	switch i := slices.IndexFunc(a.Extra, func(r ExtraRequest) bool { return r.Names(s) }); {
+	a.Requested = a.Requested.without(g)
+	switch i := slices.IndexFunc(a.Extra, func(r ExtraRequest) bool { return r.Names(g.Status) }); {
 	case i < 0:
 	case a.Extra[i].Previous > 0:
 		a.Extra[i].Attempt, a.Extra[i].Previous = a.Extra[i].Previous, 0
@@ -141,18 +163,21 @@ func (a *Actions) Withdraw(s Status) {
 	}
 }
 
-// Dismiss notes that the last attempt of s needs no rerun.
-func (a *Actions) Dismiss(s Status) {
-	a.Dismissed = append(a.Dismissed, Request{Tick: s.Tick, Attempt: s.Attempt})
+// Dismiss notes that the last attempts of g need no rerun.
+func (a *Actions) Dismiss(g Group) {
+	a.Dismissed = append(a.Dismissed.without(g), rangeOf(g, time.Time{}))
 }
 
-// Prune removes what no longer applies to a tick of h.
-func (a *Actions) Prune(h *History, now time.Time) {
+// PruneActions removes what no longer applies to a tick.
+func (e *Entries) PruneActions(now time.Time) {
+	a := &e.Actions
 	a.Extra = slices.DeleteFunc(a.Extra, func(r ExtraRequest) bool { return !now.Before(r.Until) })
-	a.Dismissed = slices.DeleteFunc(a.Dismissed, func(r Request) bool {
-		s := h.Status(r.Tick, now)
-		return !s.Rerunnable || !r.Names(s)
-	})
+	groups := e.Groups(now)
+	a.Dismissed = a.Dismissed.rebuilt(groups, func(s Status) bool { return s.Dismissed })
+	a.Requested = a.Requested.rebuilt(groups, func(s Status) bool { return s.IsRequested() })
+	if e.Dropped().Ticks > 0 || e.History.Dropped.Ticks == 0 {
+		a.Dropped = Dropped{}
+	}
 }
 
 // Refusal says why an action does not apply to a tick.

@@ -10,11 +10,9 @@ import (
 
 // This file remembers how ticks have ended, for longer than the list of runs does.
 
-// MaxOutstanding and maxStates bound the size of a history. A job that runs every minute remembers 90 ticks.
-const (
-	MaxOutstanding = 100
-	maxStates      = 100
-)
+// maxStates bounds the number of States. A job that runs every minute remembers 90 ticks. Earlier outstanding ticks move
+// to the Backlog.
+const maxStates = 100
 
 // State is the last outcome of a tick. A tick that has succeeded in its first attempt has none.
 type State struct {
@@ -59,6 +57,14 @@ func (all States) with(s State) States {
 	return slices.Insert(all, i, s)
 }
 
+// state returns the state of tick from the States or the Backlog, or nil.
+func (h *History) state(tick time.Time) *State {
+	if s := h.States.find(tick); s != nil {
+		return s
+	}
+	return h.Backlog.find(tick)
+}
+
 // Remember adds the outcomes of the listed runs to the states, and drops those that are too old or have no room. A writer
 // calls it after its changes, and a reader after it has read h. p is the plan, or nil if the caller has none.
 func (h *History) Remember(p plan.Plan, now time.Time) {
@@ -67,7 +73,16 @@ func (h *History) Remember(p plan.Plan, now time.Time) {
 		h.rememberSkips(p, now)
 	}
 
+	h.Backlog = slices.DeleteFunc(slices.Clone(h.Backlog), func(s Series) bool { return !h.keeps(s.State) })
+	for _, s := range h.States {
+		h.leaveBacklog(s.Tick)
+	}
+	if h.Running != nil {
+		h.leaveBacklog(h.Running.Tick)
+	}
+
 	for _, r := range h.lastAttempts() {
+		h.leaveBacklog(r.Tick)
 		known := h.States.find(r.Tick)
 		switch {
 		case known != nil && known.Deleted && r.Outcome == Succeeded:
@@ -111,11 +126,22 @@ func (h *History) splitStates() (kept, others States) {
 	return kept, others
 }
 
-// trimStates drops the oldest states that have no room. An outstanding tick gives way only to later outstanding ones.
+// trimStates moves the oldest outstanding ticks that have no room to the backlog, and drops the oldest of the others.
 func (h *History) trimStates() {
 	kept, others := h.splitStates()
-	kept = kept[max(len(kept)-MaxOutstanding, 0):]
-	for len(others) > RememberedTicks && (len(kept)+len(others) > maxStates || len(others.series()) > maxSeries) {
+	excess := max(len(kept)-maxStates, 0)
+	var listed States
+	for _, s := range kept[:excess] {
+		if h.findRun(s.Tick.Equal) != nil {
+			listed = append(listed, s)
+			continue
+		}
+		s.GivenUp = false // It matters only for a listed run.
+		h.Backlog = h.Backlog.with(s)
+	}
+	kept = append(listed, kept[excess:]...)
+
+	for len(others) > RememberedTicks && (len(kept)+len(others) > maxStates || len(others.evenSeries()) > maxSeries) {
 		others = others[1:]
 	}
 	if len(kept)+len(others) < len(h.States) {
@@ -127,24 +153,9 @@ func (h *History) trimStates() {
 // MayHaveDropped reports whether the state of tick may have made room for later ones.
 func (h *History) MayHaveDropped(tick time.Time) bool {
 	kept, others := h.splitStates()
-	isFull := len(others) >= RememberedTicks && (len(h.States) >= maxStates || len(others.series()) >= maxSeries)
-	return len(kept) >= MaxOutstanding && tick.Before(kept[0].Tick) || isFull && tick.Before(others[0].Tick)
-}
-
-// IsFull reports whether a further outstanding tick would take the room of another.
-func (h *History) IsFull() bool {
-	kept, _ := h.splitStates()
-	return len(kept) >= MaxOutstanding
-}
-
-// DropDismissed drops the oldest dismissed ticks until h is no longer full.
-func (h *History) DropDismissed(a *Actions) {
-	isDismissed := func(s State) bool {
-		return slices.ContainsFunc(a.Dismissed, func(r Request) bool { return r.Names(Status{Run: s.run()}) })
-	}
-	for i := slices.IndexFunc(h.States, isDismissed); i >= 0 && h.IsFull(); i = slices.IndexFunc(h.States, isDismissed) {
-		h.States = slices.Delete(h.States, i, i+1)
-	}
+	isFull := len(others) >= RememberedTicks && (len(h.States) >= maxStates || len(others.evenSeries()) >= maxSeries)
+	return len(kept) >= maxStates && tick.Before(kept[0].Tick) || isFull && tick.Before(others[0].Tick) ||
+		!tick.After(h.Dropped.Last)
 }
 
 // NewSkips returns the states of the ticks that a writer has just found to be skipped, without knowing that anybody chose
@@ -210,7 +221,7 @@ func (h *History) lastAttempts() []Run {
 }
 
 func (h *History) knows(tick time.Time) bool {
-	return h.States.find(tick) != nil || h.accountsFor(tick)
+	return h.state(tick) != nil || h.accountsFor(tick)
 }
 
 // TickBeforeJob returns the last tick of the plan before the job began, or the zero time. Nobody has missed that tick, so

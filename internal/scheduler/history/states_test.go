@@ -38,13 +38,6 @@ func TestFullHistoryKnowsWhichTicksItMayHaveDropped(t *testing.T) {
 	}
 }
 
-func TestDismissedTicksGiveWayOnlyAsFarAsNeeded(t *testing.T) {
-	h := History{States: states(0, MaxOutstanding, Failed)}
-	h.DropDismissed(&Actions{Dismissed: []Request{{Tick: at(1), Attempt: 1}, {Tick: at(2), Attempt: 1}}})
-	want(t, "the older one", h.Status(at(1), at(100)).Rerunnable, false)
-	want(t, "the later one", h.Status(at(2), at(100)).Rerunnable, true)
-}
-
 func TestWriterCorrectsOnlyItsOwnSkipsThatNobodyChose(t *testing.T) {
 	h := History{States: States{
 		{Tick: at(0), Outcome: string(Missed), Keep: day},

@@ -57,7 +57,7 @@ func (h *History) Status(tick, now time.Time) Status {
 	s.Run, s.Listed = h.lastAttempt(tick)
 	s.Pending = h.awaits(tick) && !h.accountsFor(tick)
 
-	state := h.States.find(tick)
+	state := h.state(tick)
 	if state == nil || now.Sub(tick) >= state.Keep && !h.keeps(*state) {
 		return s
 	}
@@ -98,7 +98,7 @@ func (h *History) LatestRerunnable(now time.Time) time.Time {
 
 // lastAttempt returns Status.Run and Status.Listed.
 func (h *History) lastAttempt(tick time.Time) (_ Run, listed bool) {
-	run, state, series := h.findRun(tick.Equal), h.States.find(tick), h.skipOf(tick)
+	run, state, series := h.findRun(tick.Equal), h.state(tick), h.skipOf(tick)
 	switch {
 	case state != nil && (run == nil || run == h.Success && run.Attempt < state.Attempt):
 		return state.run(), false

@@ -85,7 +85,7 @@ func TestStatusWithTheActionsOfOperators(t *testing.T) {
 	}{
 		{"missed in a pause", Entries{History: *skipping(Missed), Pause: pause}, "skipped paused rerunnable"},
 		{"blocked in a pause", Entries{History: *skipping(Overlap), Pause: pause}, "skipped paused rerunnable"},
-		{"dismissed, success reported late", Entries{History: succeeded, Actions: Actions{Dismissed: first}}, "succeeded"},
+		{"dismissed, success reported late", Entries{History: succeeded, Actions: Actions{Dismissed: Ranges{{Tick: at(0), Attempt: 1}}}}, "succeeded"},
 		{"repeat", Entries{History: succeeded, Actions: extra(3)}, "succeeded rerunnable requested"},
 		{"repeat, lapsed", Entries{History: succeeded, Actions: extra(2)}, "succeeded"},
 		{"repeat, the run is in progress", Entries{History: *after(attempt(0, 1, Running)), Actions: extra(3)}, "running"},
@@ -105,9 +105,9 @@ func TestDismissalEndsWithItsAttempt(t *testing.T) {
 		"a late success":  {attempt(0, 1, Succeeded), 0},
 		"another failure": {rerun(2, Failed), 0},
 	} {
-		a := Actions{Dismissed: []Request{{Tick: at(0), Attempt: 1}}}
-		a.Prune(after(attempt(0, 1, Died), c.later), at(2))
-		want(t, "dismissals after "+name, len(a.Dismissed), c.left)
+		e := Entries{History: *after(attempt(0, 1, Died), c.later), Actions: Actions{Dismissed: Ranges{{Tick: at(0), Attempt: 1}}}}
+		e.PruneActions(at(2))
+		want(t, "dismissals after "+name, len(e.Actions.Dismissed), c.left)
 	}
 }
 

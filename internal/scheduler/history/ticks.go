@@ -284,9 +284,15 @@ func (h *History) addSkip(p plan.Plan, end time.Time, reason SkipReason) {
 	}
 	skip := Skip{h.Pending, last, plan.Count(p, h.Pending, last), reason}
 	h.Pending = p.Next(last).UTC()
-	for _, tick := range lastTicks(p, skip) {
+	ticks := lastTicks(p, skip)
+	for _, tick := range ticks {
 		h.States = h.States.with(State{Tick: tick, Outcome: string(reason)})
 	}
+	if skip.Ticks > len(ticks) {
+		before := plan.Last(p, ticks[len(ticks)-1].Add(-1)).UTC()
+		h.earlierSkips = append(h.earlierSkips, Skip{skip.First, before, plan.Count(p, skip.First, before), reason})
+	}
+
 	if len(h.Skips) > 0 && h.Skips[0].Reason == reason && p.Next(h.Skips[0].Last).Equal(skip.First) {
 		h.Skips[0].Last = skip.Last
 		h.Skips[0].Ticks += skip.Ticks
