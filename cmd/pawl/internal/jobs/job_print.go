@@ -10,6 +10,7 @@ import (
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
 	"github.com/pawl-lock/pawl/internal/command/watch"
+	"github.com/pawl-lock/pawl/internal/scheduler/plan"
 )
 
 // This file has the output of pawl job.
@@ -24,7 +25,7 @@ func printJob(w io.Writer, j watch.Job, where string) error {
 			line(title, "none")
 			return
 		}
-		which := "tick " + localTick(r.Tick) + fmt.Sprint(", attempt ", r.Attempt)
+		which := "tick " + plan.Local(r.Tick) + fmt.Sprint(", attempt ", r.Attempt)
 		if r == j.Running && r.RerunRequested {
 			which += ", a requested rerun"
 		}
@@ -60,11 +61,14 @@ func printJob(w io.Writer, j watch.Job, where string) error {
 		line("  reason", p.Reason)
 	}
 	if j.Outstanding > 0 {
-		line("outstanding", j.DescribeOutstanding(localTick))
+		line("outstanding", j.DescribeOutstanding(plan.Local))
+	}
+	if j.Ticks.Dropped > 0 {
+		line("dropped", droppedText(&j))
 	}
 	if len(j.Requested) > 0 {
 		first := j.Requested[0]
-		line("rerun", fmt.Sprintf("requested %s for %s: %s", relativeTime(first.RequestedAt), j.DescribeRequested(localTick),
+		line("rerun", fmt.Sprintf("requested %s for %s: %s", relativeTime(first.RequestedAt), j.DescribeRequested(plan.Local),
 			j.RerunTiming(first)))
 	}
 	run("running", j.Running)
@@ -90,6 +94,9 @@ func printJob(w io.Writer, j watch.Job, where string) error {
 		b.WriteString("\nThese ticks can be run again with --rerun --tick:\n")
 		console.Table(&b, rerunnableRows(ticks))
 	}
+	if !listsAll(&j) {
+		fmt.Fprintf(&b, "%d more outstanding ticks are not listed.\n", j.Outstanding-len(j.OutstandingTicks()))
+	}
 	_, err := io.WriteString(w, b.String())
 	return err
 }
@@ -101,13 +108,11 @@ func rerunnableRows(ticks []pawl.JobRun) [][]string {
 		if r.RerunRequested {
 			status += " " + relativeTime(r.RequestedAt)
 		}
-		rows = append(rows, []string{localTick(r.Tick), console.Field(r.Outcome), fmt.Sprint(r.Attempt), status,
+		rows = append(rows, []string{plan.Local(r.Tick), console.Field(r.Outcome), fmt.Sprint(r.Attempt), status,
 			console.Escape(watch.TickDetails(&r))})
 	}
 	return rows
 }
-
-func localTick(tick time.Time) string { return tick.Local().Format(time.RFC3339Nano) }
 
 // recentRows returns the table of a job's recent runs and skipped ticks.
 func recentRows(recent []pawl.JobRun) [][]string {
@@ -120,7 +125,7 @@ func recentRows(recent []pawl.JobRun) [][]string {
 		if r.Duration > 0 {
 			took = console.Short(r.Duration)
 		}
-		rows = append(rows, []string{localTick(r.Tick), console.Field(r.Outcome), attempt, took, node,
+		rows = append(rows, []string{plan.Local(r.Tick), console.Field(r.Outcome), attempt, took, node,
 			console.Escape(watch.RunDetails(&r))})
 	}
 	return rows

@@ -13,6 +13,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/internal/command/watch"
+	"github.com/pawl-lock/pawl/internal/scheduler/plan"
 	"github.com/pawl-lock/pawl/memlock"
 )
 
@@ -57,7 +58,7 @@ func (p printedJob) prints(patterns ...string) {
 	p.t.Helper()
 	var out strings.Builder
 	p.check(nil, printJob(&out, p.read(), "memory"))
-	text := strings.NewReplacer(localTick(p.tick(0)), "TICK0", localTick(p.tick(1)), "TICK1", localTick(p.tick(2)), "TICK2").
+	text := strings.NewReplacer(plan.Local(p.tick(0)), "TICK0", plan.Local(p.tick(1)), "TICK1", plan.Local(p.tick(2)), "TICK2").
 		Replace(out.String())
 	for _, pattern := range patterns {
 		if !regexp.MustCompile("(?m)" + pattern).MatchString(text) {

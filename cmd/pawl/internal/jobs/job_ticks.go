@@ -5,14 +5,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"log/slog"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/cmdkit"
 	"github.com/pawl-lock/pawl/internal/command/watch"
 	"github.com/pawl-lock/pawl/internal/scheduler/history"
+	"github.com/pawl-lock/pawl/internal/scheduler/plan"
 )
 
 // This file has what --rerun and --dismiss do to the ticks of one job, for both pawl job and pawl jobs.
@@ -32,7 +35,7 @@ func (o *actionFlags) selectTicks(j *watch.Job) (pawl.TickSelection, bool) {
 	s := pawl.TickSelection{Tick: o.tick, All: o.all, Attempt: o.attempt, Succeeded: o.succeeded}
 	switch {
 	case o.all:
-		return s, j.Outstanding > 0 || o.dismiss && len(j.Requested) > 0
+		return s, j.Outstanding > 0 || j.Ticks.Dropped > 0 || o.dismiss && len(j.Requested) > 0
 	case !o.tick.IsZero():
 	case j.Rerunnable != nil && j.Rerunnable.SkipReason != pawl.SkippedPaused:
 		s.Tick = j.Rerunnable.Tick
@@ -86,6 +89,38 @@ func (o *actionFlags) changeTicks(ctx context.Context, locks *pawl.Client, name 
 	return locks.RerunTicks(ctx, name, s)
 }
 
+// furtherTicks yields the ticks that were outstanding, and that --all has covered although c.ticks lacks them. They are
+// marked as requested. Most are only not listed, but some may have been left alone because a node has run them.
+func (o *actionFlags) furtherTicks(c *jobChange) iter.Seq[pawl.JobRun] {
+	listed := map[time.Time]bool{}
+	for _, r := range c.ticks {
+		listed[r.Tick] = true
+	}
+	return func(yield func(pawl.JobRun) bool) {
+		if !o.all {
+			return
+		}
+		for r := range c.job.AllOutstandingTicks() {
+			r.RerunRequested = true
+			if !listed[r.Tick] && o.hasAttempt(r.Attempt) && !yield(r) {
+				return
+			}
+		}
+	}
+}
+
+func (o *actionFlags) hasAttempt(attempt int) bool { return o.attempt == nil || *o.attempt == attempt }
+
+func count(ticks iter.Seq[pawl.JobRun]) (n int) {
+	for range ticks {
+		n++
+	}
+	return n
+}
+
+// listsAll reports whether the results of actions on j are complete.
+func listsAll(j *watch.Job) bool { return j.Outstanding <= len(j.OutstandingTicks()) }
+
 // isRefusal reports whether err concerns only one job, whose state does not allow the action.
 func isRefusal(err error) bool {
 	return errors.Is(err, pawl.ErrInvalid) || errors.Is(err, pawl.ErrNotHeld)
@@ -111,8 +146,7 @@ func (o *actionFlags) isNeedless(err error) bool {
 // isUnrepaired reports whether a rerun was refused for a tick that needs it.
 func (o *actionFlags) isUnrepaired(err error) bool {
 	tick := refusedTick(err)
-	isSelected := o.attempt == nil || *o.attempt == tick.Attempt
-	return isSelected && (tick.Outstanding || o.succeeded && tick.Outcome == history.Succeeded)
+	return o.hasAttempt(tick.Attempt) && (tick.Outstanding || o.succeeded && tick.Outcome == history.Succeeded)
 }
 
 // overlaps returns the ticks whose new requests may make a rerun overlap an earlier run, and the first reason.
@@ -128,12 +162,41 @@ func (o *actionFlags) overlaps(c *jobChange) (ticks []pawl.JobRun, warning strin
 	return ticks, warning
 }
 
+// describeTicks says what the action has done to the ticks of a job.
+func (o *actionFlags) describeTicks(c *jobChange) (results []string) {
+	for _, r := range c.ticks {
+		results = append(results, o.describeTick(c, r))
+	}
+	if !listsAll(c.job) {
+		if n := count(o.furtherTicks(c)); n > 0 {
+			results = append(results, fmt.Sprintf("likewise for up to %d more ticks, which are not listed", n))
+		}
+	}
+
+	switch {
+	case !o.all, c.job.Ticks.Dropped == 0:
+	case o.rerun:
+		results = append(results, droppedText(c.job))
+	case o.attempt == nil:
+		results = append(results, o.did("dismissed", "would dismiss")+" what the history has dropped: "+c.job.DescribeDropped(plan.Local))
+	}
+	return results
+}
+
+func droppedText(j *watch.Job) string {
+	return "the history has had no room for " + j.DescribeDropped(plan.Local) + ", which cannot be rerun"
+}
+
 // describeTick says what the action has done to r, which is one of c.ticks.
 func (o *actionFlags) describeTick(c *jobChange, r pawl.JobRun) string {
-	tick := "the tick " + localTick(r.Tick)
-	before, _ := c.job.RerunnableTick(r.Tick)
+	tick := "the tick " + plan.Local(r.Tick)
+	before, wasKnown := c.job.RerunnableTick(r.Tick)
+	hasRunSince := r.Outcome == pawl.OutcomeRunning ||
+		wasKnown && (r.Attempt > before.Attempt || r.Outcome == pawl.OutcomeSucceeded && before.Outcome != r.Outcome)
 	switch {
-	case o.dismiss && r.Dismissed && before.RerunRequested:
+	case o.dismiss && hasRunSince && !r.Dismissed:
+		return fmt.Sprintf("too late for %s: attempt %d had begun (%s)", tick, r.Attempt, r.Outcome)
+	case o.dismiss && r.Dismissed && before.RerunRequested && !hasRunSince:
 		return o.did("withdrew the request for ", "would withdraw the request for ") + tick + o.did(", and dismissed it", ", and dismiss it")
 	case o.dismiss && r.Dismissed:
 		return o.did("dismissed ", "would dismiss ") + tick
@@ -164,12 +227,15 @@ func (o *actionFlags) noteRemaining(g *cmdkit.Globals, t cmdkit.Target, jobs []w
 		if j.Running != nil && j.Running.RerunRequested {
 			running++
 		}
-		for _, r := range j.OutstandingTicks() {
-			isSelected := slices.ContainsFunc(selected[j], func(s pawl.JobRun) bool { return s.Tick.Equal(r.Tick) })
-			switch {
-			case j.Pause != nil:
-				paused++
-			case !isSelected && !r.RerunRequested && r.Outcome != pawl.OutcomeRunning:
+		if j.Pause != nil {
+			paused += j.Outstanding
+			continue
+		}
+		coversUnlisted := o.all && !listsAll(j)
+		for r := range j.AllOutstandingTicks() {
+			isSelected := coversUnlisted && o.hasAttempt(r.Attempt) ||
+				slices.ContainsFunc(selected[j], func(s pawl.JobRun) bool { return s.Tick.Equal(r.Tick) })
+			if !isSelected && !r.RerunRequested && r.Outcome != pawl.OutcomeRunning {
 				alone++
 			}
 		}

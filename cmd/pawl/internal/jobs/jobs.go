@@ -39,7 +39,8 @@ also leaves out the runs that a node is going to take over or retry, except with
 
 They can be repeated after an error or an interruption. Exit code 1: no job
 begins with PREFIX, or all that --tick or --all selects have refused. --wait also
-exits with 2 if a job has refused a tick that needs its rerun.`,
+exits with 2 if a job has refused a tick that needs its rerun, and with --all if
+the history of a job has dropped outstanding ticks.`,
 		Example: `  pawl jobs --needs-attention
   pawl jobs --rerun --all --wait invoice:
   pawl jobs --rerun --tick 2030-01-31T03:00:00Z --succeeded --dry-run invoice:
@@ -161,6 +162,9 @@ func printJobs(w io.Writer, jobs []watch.Job) error {
 		if j.Outstanding > 0 {
 			outstanding = fmt.Sprint(j.Outstanding)
 		}
+		if j.Ticks.Dropped > 0 {
+			outstanding = fmt.Sprintf("%d, and %d dropped", j.Outstanding, j.Ticks.Dropped)
+		}
 		rows = append(rows, []string{console.Field(j.Name), j.State(), success, last, took, running, next, outstanding, reruns(&j)})
 	}
 	return console.Table(w, rows)
@@ -172,8 +176,8 @@ func reruns(j *watch.Job) string {
 	if j.Running != nil && j.Running.RerunRequested {
 		parts = append(parts, "1 running")
 	}
-	if len(j.Requested) > 0 {
-		parts = append(parts, fmt.Sprint(len(j.Requested), " requested"))
+	if j.Ticks.Requested > 0 {
+		parts = append(parts, fmt.Sprint(j.Ticks.Requested, " requested"))
 	}
 	return cmp.Or(strings.Join(parts, ", "), "-")
 }

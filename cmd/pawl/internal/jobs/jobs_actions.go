@@ -100,7 +100,7 @@ func (a bulkAction) changes() []jobChange {
 			run, _ := j.RerunnableTick(change.selection.Tick)
 			continues := a.rerun && !run.NextAttempt.IsZero() && !run.RerunRequested && !j.External && !j.Troubled()
 			if a.tick.IsZero() && !a.all {
-				applies = applies && !continues && (a.attempt == nil || *a.attempt == run.Attempt)
+				applies = applies && !continues && a.hasAttempt(run.Attempt)
 			} else if continues && !a.wait {
 				applies = false
 			}
@@ -220,10 +220,7 @@ func (a bulkAction) describe(change *jobChange) (results []string) {
 	case a.resume:
 		return []string{a.did("resumed", "would be resumed") + " from: " + j.Pause.Reason}
 	}
-	for _, r := range change.ticks {
-		results = append(results, a.describeTick(change, r))
-	}
-	return results
+	return a.describeTicks(change)
 }
 
 // whyLeftOut describes the jobs that have no change.

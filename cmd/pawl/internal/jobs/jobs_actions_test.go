@@ -22,13 +22,14 @@ import (
 	"github.com/pawl-lock/pawl/memlock"
 )
 
-// hourlyJobs has hourly jobs in memory, in fake time. A run takes a minute.
+// hourlyJobs has hourly jobs in memory, in fake time.
 type hourlyJobs struct {
 	t        *testing.T
 	backend  *memlock.Driver
 	operator *memlock.Driver
 	locks    *pawl.Client // of the operator
 	epoch    time.Time
+	duration time.Duration // of a run
 	options  pawl.ScheduleOptions
 	stop     func()
 
@@ -39,7 +40,8 @@ type hourlyJobs struct {
 
 func withHourlyJobs(t *testing.T, test func(h *hourlyJobs)) {
 	synctest.Test(t, func(t *testing.T) {
-		h := &hourlyJobs{t: t, backend: memlock.New(), epoch: time.Now().UTC(), runs: map[string]int{}, stop: func() {}}
+		h := &hourlyJobs{t: t, backend: memlock.New(), epoch: time.Now().UTC(), duration: time.Minute,
+			runs: map[string]int{}, stop: func() {}}
 		h.operator = h.backend.Share()
 		h.locks = quietClient(h.operator)
 		defer h.backend.Close()
@@ -63,7 +65,7 @@ func (h *hourlyJobs) start(jobs int) {
 		running.Go(func() {
 			node.Schedule(name, time.Hour).With(h.options).Run(ctx, func(ctx context.Context) error {
 				select {
-				case <-time.After(time.Minute):
+				case <-time.After(h.duration):
 				case <-ctx.Done():
 					return ctx.Err()
 				}
@@ -366,8 +368,8 @@ func TestWaitFindsSuccessesThatAreNoLongerListed(t *testing.T) {
 			}
 			ticks, err := h.locks.RerunTicks(h.t.Context(), "job0", selection)
 			time.Sleep(12 * time.Hour)
-			jobs, _ := readJobs(h.t.Context(), &cmdkit.Globals{Timeout: time.Second}, h.locks, &cmdkit.Reader{}, "job0")
-			if err := errors.Join(err, w.poll(h.t.Context(), &jobChange{job: &jobs[0], ticks: ticks})); err != nil || w.succeeded != 1 {
+			waited := &waitedJob{name: "job0", ticks: ticks, further: func() (_ pawl.JobRun, _ bool) { return }}
+			if err := errors.Join(err, w.poll(h.t.Context(), waited)); err != nil || w.succeeded != 1 {
 				t.Errorf("%s: %d successes, failures %v, error %v", args, w.succeeded, w.failures, err)
 			}
 		}
@@ -401,7 +403,7 @@ func TestActionsCostRequestsInProportionToTheJobs(t *testing.T) {
 }
 
 // The next tick fails before the oldest of 100 is rerun.
-func TestWaitForAForgottenTickFails(t *testing.T) {
+func TestRequestOutlastsAHundredLaterFailures(t *testing.T) {
 	withHourlyJobs(t, func(h *hourlyJobs) {
 		h.start(1)
 		h.failUntil(100)
@@ -409,8 +411,9 @@ func TestWaitForAForgottenTickFails(t *testing.T) {
 		h.stop()
 		time.Sleep(54 * time.Minute)
 		time.AfterFunc(2*time.Minute, func() { h.start(1) })
-		h.jobs("--rerun --wait "+h.tick(1), 2, `has forgotten`)
-		h.wantRuns("job0 1", 0)
+		time.AfterFunc(3*time.Minute+time.Second, func() { h.failWith(nil) })
+		h.jobs("--rerun --wait "+h.tick(1), 0, `1 of 1 reruns have succeeded`)
+		h.wantRuns("job0 1", 1)
 	})
 }
 
