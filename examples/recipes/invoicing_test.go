@@ -59,7 +59,7 @@ func newInvoicing(t *testing.T, db *sql.DB, dialect fence.Dialect, open func() *
 	a := &invoicing{t: t, open: open, operator: open(), start: time.Now(), shutDown: func() {}, tenants: tenants,
 		calls: map[string]int{}}
 	a.Billing = Billing{Plan: daily(0), DB: db, Records: record.Table{Dialect: dialect}, Tenants: a.list, Write: a.write(right),
-		Period: func(tick time.Time) string { return fmt.Sprint(tick.UTC().AddDate(0, 0, -1).YearDay()) }}
+		Zone: time.UTC, Period: func(tick time.Time) string { return fmt.Sprint(tick.AddDate(0, 0, -1).YearDay()) }}
 	t.Cleanup(func() {
 		a.shutDown()
 		a.operator.Close()

@@ -20,6 +20,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/fence"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/record"
 	"github.com/pawl-lock/pawl/redislock/redistest"
 	"github.com/pawl-lock/pawl/sqllock/sqltest"
@@ -146,6 +147,7 @@ func (r release) Next(t time.Time) time.Time {
 func (r release) billing(db *sql.DB) Billing {
 	return Billing{Plan: r, DB: db, Records: record.Table{Dialect: fence.PostgreSQL}, Revisions: r.Revisions, Write: writeUnlessFaulty,
 		Tenants: func(context.Context) ([]string, error) { return r.Tenants, nil },
+		Zone:    time.UTC,
 		Period:  func(tick time.Time) string { return fmt.Sprint(1 + slices.IndexFunc(r.Days, tick.Equal)) }}
 }
 
@@ -171,6 +173,7 @@ const nodeVariable = "RECIPES_NODE"
 // TestMain lets the test binary be a node.
 func TestMain(m *testing.M) {
 	if os.Getenv(nodeVariable) == "" {
+		testkit.UseFarZone()
 		os.Exit(m.Run())
 	}
 	if err := runNode(); !errors.Is(err, context.Canceled) {
