@@ -28,6 +28,7 @@ type Billing struct {
 	Records record.Table
 
 	Tenants   func(context.Context) ([]string, error) // including those that are switched off
+	Zone      *time.Location                          // of the periods. The nodes may have other zones
 	Period    func(tick time.Time) string             // names the last period that has ended at tick, such as "2030-01"
 	Revisions map[string]int                          // of the periods that were redone
 
@@ -107,7 +108,7 @@ func (b Billing) bill(ctx context.Context, locks *pawl.Client, tenant string) er
 		return errors.New("the job was paused while this run waited for a permit")
 	}
 
-	period := b.Period(pawl.Tick(ctx))
+	period := b.Period(pawl.Tick(ctx).In(b.Zone))
 	invoice := Invoice{Tenant: tenant, Period: period, Revision: b.Revisions[period]}
 	key := fmt.Sprintf("invoice:%s:%s:%d", tenant, period, invoice.Revision)
 	const window = 100 * 365 * 24 * time.Hour // An outstanding tick can be rerun at any time.
@@ -143,7 +144,7 @@ func RemoveTenant(ctx context.Context, locks *pawl.Client, tenant string) error 
 	}
 	unbilled := func(r pawl.JobRun) bool { return r.Outstanding || r.RerunRequested || !r.NextAttempt.IsZero() }
 	isDue := job.Pause == nil && !job.Next.IsZero() && job.Next.Before(time.Now())
-	if isDue || job.Running != nil || slices.ContainsFunc(job.RerunnableTicks(), unbilled) {
+	if isDue || job.Running != nil || job.Ticks.Dropped > 0 || slices.ContainsFunc(job.RerunnableTicks(), unbilled) {
 		return fmt.Errorf("%s has a tick to bill: list the tenant until that is done", job.Name)
 	}
 	return locks.DeleteJob(ctx, job.Name)
