@@ -3,6 +3,7 @@ package server_test
 import (
 	"database/sql"
 	"errors"
+	"sync"
 	"testing"
 	"time"
 
@@ -11,7 +12,56 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/sqllock"
 	"github.com/pawl-lock/pawl/sqllock/internal/roletest"
+	"github.com/pawl-lock/pawl/sqllock/internal/vanishtest"
+	"github.com/pawl-lock/pawl/sqllock/sqltest"
 )
+
+// The pools have five connections, as that of Open has on a default PostgreSQL. Those of the caller have the parameters of
+// "Run it in production" in docs/sql.md.
+func TestLocksResumeAfterAFailoverFromAHungPrimary(t *testing.T) {
+	on(t, func(t *testing.T, s product) {
+		s.open(t).Close()
+		size, advice := "&pool_max_conns=5", "connect_timeout=10"
+		if s.dialect == sqllock.MySQL {
+			size, advice = "?pool_max_conns=5", "timeout=10s&readTimeout=30s"
+		}
+
+		pools := map[string]func(*testing.T, product) driver.Driver{
+			"Open": func(t *testing.T, s product) driver.Driver { return s.opener(t)(s.URL + size) },
+			"OpenDB": func(t *testing.T, s product) driver.Driver {
+				db, err := sqllock.OpenDB(s.URL + size)
+				check(t, err)
+				t.Cleanup(func() { db.Close() })
+				return s.on(t, db, nil)
+			},
+			"New": func(t *testing.T, s product) driver.Driver {
+				db := s.pool(t, advice)
+				db.SetMaxOpenConns(5)
+				return s.on(t, db, nil)
+			},
+		}
+		if s.dialect == sqllock.PostgreSQL {
+			pools["NewPgx"] = func(t *testing.T, s product) driver.Driver {
+				pool, err := pgxpool.New(t.Context(), s.URL+size+"&"+advice)
+				check(t, err)
+				t.Cleanup(pool.Close)
+				return sqllock.NewPgx(pool, nil)
+			}
+		}
+
+		var all sync.WaitGroup // They mostly wait, so the limit on parallel tests need not apply.
+		defer all.Wait()
+		for name, open := range pools {
+			all.Go(func() {
+				t.Run(name, func(t *testing.T) {
+					vanishtest.HungPrimary(t, s.Server, func(proxied *sqltest.Server) driver.Driver {
+						return open(t, product{proxied, s.dialect, s.table})
+					})
+				})
+			})
+		}
+	})
+}
 
 // After a failover the pooled connections are read-only and new ones are not. No call fails because of that.
 func testDemotedConnectionsAreReplaced(t *testing.T, s product) {

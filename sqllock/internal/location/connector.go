@@ -30,12 +30,6 @@ type postgresConnector struct {
 	options    []stdlib.OptionOpenDB
 }
 
-// attempt is the result of one pass of pgx through the addresses.
-type attempt struct {
-	conn sqldriver.Conn
-	err  error
-}
-
 func (*postgresConnector) Driver() sqldriver.Driver { return stdlib.GetDefaultDriver() }
 
 func (c *postgresConnector) Connect(ctx context.Context) (sqldriver.Conn, error) {
@@ -82,13 +76,7 @@ func (c *postgresConnector) connect(ctx context.Context, config pgx.ConnConfig) 
 		limitDials(&config.Config, onSlow)
 		attempts.Go(func() {
 			conn, err := stdlib.GetConnector(config, c.options...).Connect(ctx)
-			select {
-			case results <- attempt{conn, err}:
-			case <-returned:
-				if err == nil {
-					conn.Close()
-				}
-			}
+			attempt{conn, err}.deliver(results, returned)
 		})
 	}
 

@@ -8,6 +8,7 @@ import (
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/sqllock/internal/vanishtest"
+	"github.com/pawl-lock/pawl/sqllock/sqltest"
 	"github.com/pawl-lock/pawl/sqllock/tables"
 	"github.com/pawl-lock/pawl/sqllock/tables/internal/rowtest"
 )
@@ -20,6 +21,18 @@ func TestBusyClientKeepsItsLease(t *testing.T) {
 			vanishtest.BusyClient(t, db.Server,
 				func(url string) driver.Driver { return rowtest.Open(t, url, layout) },
 				func(pool *sql.DB) driver.Driver { return tables.New(pool, db.Dialect, layout) })
+		})
+	}
+}
+
+func TestLocksResumeAfterAFailoverFromAHungPrimary(t *testing.T) {
+	t.Parallel()
+	for _, name := range []string{"PostgreSQL", "MariaDB"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			db, layout := rowtest.Start(t, name), tables.Plain{Table: "locks", Tokens: "lock_tokens"}
+			db.Create(t, layout)
+			vanishtest.HungPrimary(t, db.Server, func(s *sqltest.Server) driver.Driver { return rowtest.Open(t, s.URL, layout) })
 		})
 	}
 }
