@@ -75,7 +75,7 @@ func (t knownTable) keepOnlyClaim(ctx context.Context, tx sqltx.Tx, l *pawl.Leas
 
 	_, err := tx.Exec(ctx, "ROLLBACK TO SAVEPOINT pawl_work") // that of sqltx.Whole
 	if err == nil && t.cluster == group {                     // There the claim has been undone too.
-		err = t.claim(ctx, tableClaim{tx: tx, resource: l.Name()}, l)
+		err = t.claim(ctx, tableClaim{tx: tx, pool: t.pool, resource: l.Name()}, l)
 	}
 
 	const notInEngine = 1181 // Group Replication has rolled the transaction back, for another member's claim.

@@ -16,6 +16,7 @@ import (
 // entry reads and writes the record of one key.
 type entry struct {
 	Table
+	pool   any    // see [sqltx.DB.Pool]
 	table  string // quoted
 	key    string
 	window time.Duration
@@ -97,6 +98,11 @@ func (e entry) write(ctx context.Context, tx sqltx.Conn, r, before row) (bool, e
 	return err == nil && n > 0, err
 }
 
+// mysqlRow identifies the row that writeMySQL locks.
+func (e entry) mysqlRow() sqlkit.MySQLRows {
+	return sqlkit.MySQLRows{Pool: e.pool, Table: e.table, Where: fmt.Sprintf("name = X'%x'", e.key)}
+}
+
 // writeMySQL inserts or updates. An upsert would not report whether it wrote: with clientFoundRows, an unchanged row
 // counts the same as an inserted one.
 //
@@ -118,7 +124,7 @@ func (e entry) writeMySQL(ctx context.Context, tx sqltx.Conn, r, before row, win
 		args = append(args, digits(before.run))
 	}
 
-	n, err := tx.Exec(ctx, q, args...)
+	n, err := e.mysqlRow().Exec(ctx, tx, q, args...)
 	const duplicateKey = 1062
 	if sqlerr.Of(err).MySQL == duplicateKey {
 		return false, nil

@@ -77,22 +77,26 @@ func (t Table) SweepIn(ctx context.Context, db sqltx.Conn) (int64, error) {
 			return 0, fmt.Errorf("record: sweep: %w", err)
 		}
 	}
-	return t.sweep(ctx, db, name)
+	return t.sweep(ctx, db, t.expired(nil, name))
 }
 
-// sweep is Sweep on a server that is known to be the primary. name is the quoted name of the table.
-func (t Table) sweep(ctx context.Context, db sqltx.Conn, name string) (int64, error) {
-	expired := fmt.Sprintf("ends <= %s - %d", t.now(), retention.Milliseconds())
-	q := fmt.Sprintf("DELETE FROM %s WHERE %s ORDER BY ends LIMIT %d", name, expired, sweepBatch)
-	if t.Dialect != fence.MySQL {
-		skip := ""
-		if t.Dialect == fence.PostgreSQL {
-			skip = " FOR UPDATE SKIP LOCKED"
-		}
-		q = fmt.Sprintf("DELETE FROM %s WHERE name IN (SELECT name FROM %[1]s WHERE %s ORDER BY ends LIMIT %d%s)", name,
-			expired, sweepBatch, skip)
+// expired selects the records that one sweep deletes, in any dialect. name is the quoted name of the table.
+func (t Table) expired(pool any, name string) sqlkit.MySQLRows {
+	where := fmt.Sprintf("ends <= %s - %d ORDER BY ends LIMIT %d", t.now(), retention.Milliseconds(), sweepBatch)
+	return sqlkit.MySQLRows{Pool: pool, Table: name, Where: where}
+}
+
+// sweep is Sweep on a server that is known to be the primary.
+func (t Table) sweep(ctx context.Context, db sqltx.Conn, expired sqlkit.MySQLRows) (n int64, err error) {
+	from := " FROM " + expired.Table + " WHERE "
+	switch t.Dialect {
+	case fence.MySQL:
+		n, err = expired.Exec(ctx, db, "DELETE"+from+expired.Where)
+	case fence.PostgreSQL:
+		n, err = db.Exec(ctx, "DELETE"+from+"name IN (SELECT name"+from+expired.Where+" FOR UPDATE SKIP LOCKED)")
+	default:
+		n, err = db.Exec(ctx, "DELETE"+from+"name IN (SELECT name"+from+expired.Where+")")
 	}
-	n, err := db.Exec(ctx, q)
 	if err != nil {
 		return 0, fmt.Errorf("record: sweep: %w", err)
 	}
