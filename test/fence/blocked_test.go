@@ -190,6 +190,29 @@ func TestCallersBehindAPausedHolderLeaveFewSessions(t *testing.T) {
 	}
 }
 
+// Any number of calls can have read the record, and be waiting for a connection, when the first callers leave.
+func TestMariaDBOnceInTxThatWasQueuedInThePoolLeavesNoSession(t *testing.T) {
+	t.Parallel()
+	d := openMariaDB(t)
+	createAll(t, d.DB, d.Dialect)
+	r, key := d.newReplica(t, ""), uniqueName()
+	defer d.resume(t, d.pauseHolder(t, key).Rollback)
+
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	queued := r
+	queued.pool = beforeBegin{r.pool, func() {
+		for range 2 {
+			d.leave(t, func(ctx context.Context) error { return r.once(ctx, key, noWork) })
+		}
+		time.AfterFunc(500*time.Millisecond, cancel)
+	}}
+	if err := queued.once(ctx, key, noWork); !errors.Is(err, context.Canceled) {
+		t.Errorf("%sa call behind the paused holder: %v", testkit.ViolationIf(err == nil), err)
+	}
+	d.wantLeft(t, 2)
+}
+
 // One call in 16 sweeps, and the paused holder has locked the only expired record.
 func TestMariaDBSweepsBehindAPausedHolderLeaveFewSessions(t *testing.T) {
 	t.Parallel()
@@ -352,6 +375,17 @@ func (p *wholeRecording) Row(ctx context.Context, query string, args []any, into
 func (p *wholeRecording) Begin(ctx context.Context, level sql.IsolationLevel) (*sql.Tx, sqltx.Tx, error) {
 	p.record("BEGIN")
 	return p.recordingPool.Begin(ctx, level)
+}
+
+// beforeBegin is a pool that calls a function before each transaction.
+type beforeBegin struct {
+	sqltx.DB[*sql.Tx]
+	f func()
+}
+
+func (p beforeBegin) Begin(ctx context.Context, level sql.IsolationLevel) (*sql.Tx, sqltx.Tx, error) {
+	p.f()
+	return p.DB.Begin(ctx, level)
 }
 
 // afterCommit is a pool that calls a function after each commit.

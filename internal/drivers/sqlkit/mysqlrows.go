@@ -40,7 +40,8 @@ type MySQLRows struct {
 // orphaned has the rows whose last statement has had no response. The value says whether they are blocked.
 var orphaned sync.Map // MySQLRows → *bool
 
-func (r MySQLRows) blocked() bool {
+// Blocked reports whether a write must wait with [MySQLRows.Await] or [MySQLRows.AwaitIn] first.
+func (r MySQLRows) Blocked() bool {
 	blocked, ok := orphaned.Load(r)
 	return ok && *blocked.(*bool)
 }
@@ -66,7 +67,7 @@ func (r MySQLRows) Exec(ctx context.Context, c sqltx.Conn, query string, args ..
 // Await waits until blocked rows are free, and sends nothing for others. It uses a transaction of its own, which a proxy sends
 // to the primary, and which keeps no lock.
 func (r MySQLRows) Await[T any](ctx context.Context, db sqltx.DB[T]) error {
-	if !r.blocked() {
+	if !r.Blocked() {
 		return nil
 	}
 	_, tx, err := db.Begin(ctx, sql.LevelDefault)
@@ -80,7 +81,7 @@ func (r MySQLRows) Await[T any](ctx context.Context, db sqltx.DB[T]) error {
 // AwaitIn is [MySQLRows.Await] in the caller's transaction, which then has the rows locked. It takes no snapshot. As a write
 // does, it fails after a deadlock, or when one statement has waited for innodb_lock_wait_timeout.
 func (r MySQLRows) AwaitIn(ctx context.Context, tx sqltx.Conn) error {
-	if !r.blocked() {
+	if !r.Blocked() {
 		return nil
 	}
 

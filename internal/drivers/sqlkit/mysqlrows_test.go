@@ -60,7 +60,7 @@ func TestRowsAreBlockedAfterTwoStatementsWithoutAResponse(t *testing.T) {
 			for _, step := range c.steps {
 				step(rows)
 			}
-			if got := rows.blocked(); got != c.want {
+			if got := rows.Blocked(); got != c.want {
 				t.Errorf("%s: blocked is %v", name, got)
 			}
 
