@@ -31,10 +31,7 @@ func (s plainSearch) isPlain(t reflect.Type) bool {
 	}
 
 	switch t.Kind() {
-	case reflect.Pointer:
-		canBeNull := slices.Contains([]reflect.Kind{reflect.Pointer, reflect.Slice, reflect.Map}, t.Elem().Kind())
-		return !canBeNull && s.isPlain(t.Elem())
-	case reflect.Slice, reflect.Array:
+	case reflect.Pointer, reflect.Slice, reflect.Array:
 		return s.isPlain(t.Elem())
 	case reflect.Map:
 		return isScalar(t.Key()) && s.isPlain(t.Key()) && s.isPlain(t.Elem())

@@ -19,6 +19,14 @@ type shape struct {
 	show func(v reflect.Value) string
 }
 
+// isNull reports whether package json writes v as null, and a caller sees the same after it has read that.
+func (s shape) isNull(v reflect.Value) (is bool) {
+	defer func() { _ = recover() }()
+	replay := reflect.New(s.t)
+	text, _ := json.Marshal(v.Addr().Interface())
+	return string(text) == "null" && json.Unmarshal(text, replay.Interface()) == nil && s.show(replay.Elem()) == s.show(v)
+}
+
 func pick[T any](r *rand.Rand, choices ...T) T { return choices[r.IntN(len(choices))] }
 
 func leaf[T any](show func(T) string, values ...T) shape {
@@ -62,7 +70,7 @@ func pointerTo(target shape) shape {
 			}
 		},
 		show: func(v reflect.Value) string {
-			if v.IsNil() {
+			if v.IsNil() || target.isNull(v.Elem()) {
 				return "nil"
 			}
 			return "&" + target.show(v.Elem())

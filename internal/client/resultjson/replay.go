@@ -2,6 +2,7 @@ package resultjson
 
 import (
 	"bytes"
+	"maps"
 	"reflect"
 	"slices"
 	"strings"
@@ -48,10 +49,8 @@ func (c comparison) lostIn(result, replay reflect.Value) string {
 		return ""
 	case kind == reflect.Interface:
 		return c.lostInInterface(result, replay)
-	case kind == reflect.Pointer && (result.IsNil() || replay.IsNil()):
-		return changedUnless(result.IsNil() == replay.IsNil(), t)
 	case kind == reflect.Pointer:
-		return c.lostIn(result.Elem(), replay.Elem())
+		return c.lostInPointer(result, replay)
 	case hasBothMethods(t):
 		return lostByMethods(result, replay)
 	case isEncodedByMethod(result) && !isSameByJSON(result, replay):
@@ -66,6 +65,22 @@ func (c comparison) lostIn(result, replay reflect.Value) string {
 		return changedUnless(result.IsNil(), t)
 	}
 	return changedUnless(result.Equal(replay), t)
+}
+
+// lostInPointer lets a pointer come back as nil if its JSON is null. Its target must be what null is decoded to, since a
+// method may write null for a value that has data.
+func (c comparison) lostInPointer(result, replay reflect.Value) string {
+	t := result.Type()
+	if result.IsNil() {
+		return changedUnless(replay.IsNil(), t)
+	}
+	if replay.IsNil() {
+		replay = reflect.New(t.Elem())
+		if !isNull(result) || Unmarshal([]byte("null"), replay.Interface()) != nil {
+			return changed(t)
+		}
+	}
+	return c.lostIn(result.Elem(), replay.Elem())
 }
 
 func (c comparison) lostInInterface(result, replay reflect.Value) string {
@@ -94,7 +109,7 @@ func lostByMethods(result, replay reflect.Value) string {
 	}
 
 	l := layoutOf(t)
-	if !l.embedsEncoder && string(jsonOf(result)) == "null" { // A nullable value that is not valid may have any content.
+	if !l.embedsEncoder && isNull(result) { // A nullable value that is not valid may have any content.
 		return ""
 	}
 	for _, p := range l.parts {
@@ -173,8 +188,8 @@ func valuesByJSON(m reflect.Value) map[string]reflect.Value {
 	return values
 }
 
-// isSameByJSON reports whether a and b have the same JSON, apart from the order of names and the notation of numbers. A type
-// whose JSON varies, as that of a set may, is compared deeply.
+// isSameByJSON reports whether a and b have the same JSON, apart from the order of names, the notation of numbers, and
+// members that are null in one and absent from the other. A type whose JSON varies, as that of a set may, is compared deeply.
 func isSameByJSON(a, b reflect.Value) bool {
 	textA, textB := jsonOf(a), jsonOf(b)
 	if textA == nil || textB == nil {
@@ -185,8 +200,24 @@ func isSameByJSON(a, b reflect.Value) bool {
 	}
 	var x, y any
 	decoded := Unmarshal(textA, &x) == nil && Unmarshal(textB, &y) == nil
-	return decoded && reflect.DeepEqual(x, y) || reflect.DeepEqual(a.Interface(), b.Interface())
+	return decoded && reflect.DeepEqual(withoutNulls(x), withoutNulls(y)) || reflect.DeepEqual(a.Interface(), b.Interface())
 }
+
+// withoutNulls deletes the null members of all objects in the decoded JSON v, and returns v.
+func withoutNulls(v any) any {
+	switch v := v.(type) {
+	case map[string]any:
+		maps.DeleteFunc(v, func(_ string, member any) bool { return withoutNulls(member) == nil })
+	case []any:
+		for _, element := range v {
+			withoutNulls(element)
+		}
+	}
+	return v
+}
+
+// isNull reports whether package json writes v as null.
+func isNull(v reflect.Value) bool { return v.CanInterface() && string(jsonOf(v)) == "null" }
 
 // jsonOf returns the JSON of v, or nil if it has none.
 func jsonOf(v reflect.Value) []byte {
@@ -206,13 +237,16 @@ func hasOpaqueData(v reflect.Value) bool {
 	})
 }
 
-// isEmpty reports whether v is absent or zero. A slice or a map without elements counts as nil.
+// isEmpty reports whether v is absent or zero. A slice or a map without elements counts as nil, and so does a pointer to a
+// zero value that is written as null.
 func isEmpty(v reflect.Value) bool {
 	switch v.Kind() {
 	case reflect.Invalid:
 		return true
 	case reflect.Slice, reflect.Map:
 		return v.Len() == 0
+	case reflect.Pointer:
+		return v.IsNil() || v.Elem().IsZero() && isNull(v)
 	case reflect.Struct:
 		for _, field := range v.Fields() {
 			if !isEmpty(field) {

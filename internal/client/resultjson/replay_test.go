@@ -169,6 +169,12 @@ type constant int
 
 func (constant) MarshalText() ([]byte, error) { return []byte("5"), nil }
 
+// annotated inherits the methods of its time, which omit the note.
+type annotated[T any] struct {
+	time.Time
+	Note *T
+}
+
 // neverNil reads null as zero.
 type neverNil struct{ N *int }
 
@@ -223,6 +229,10 @@ func TestErrorNamesTheCauseButNoContent(t *testing.T) {
 		{errorOf(t, map[time.Time]int{noon: 1, noon.In(time.FixedZone("other", 90*60)): 2}), "which JSON changes"},
 		{errorOf(t, map[constant]int{1: 1}), "the keys of"},
 		{errorOf(t, neverNil{}), "neverNil.N"},
+		{errorOf(t, &labelled{Label: secret}), "labelled.Label"},
+		{errorOf(t, annotated[labelled]{Note: &labelled{Label: secret}}), ".Note"},
+		{errorOf(t, annotated[int]{Note: new(0)}), ".Note"},
+		{errorOf(t, map[string]struct{ list *[]string }{"a": {new([]string)}}), "only unexported fields"},
 		{errorOf(t, map[string]struct{ inner cents }{"a": {cents{1}}}), "only unexported fields"},
 		{errorOf(t, map[string]Once{"a": {1}}), "only unexported fields"},
 		{errorOf(t, map[string]*sync.Map{"a": cache}), "only unexported fields"},
@@ -281,6 +291,60 @@ func TestEmbeddedFieldsThatLoseNothingAreAccepted(t *testing.T) {
 			Plain `json:"plain"`
 			ID    string
 		}{Plain{"a"}, "b"}),
+	} {
+		if err != nil {
+			t.Errorf("result %d: %v", i, err)
+		}
+	}
+}
+
+// extensible has the methods that oapi-codegen generates for a schema with additional properties.
+type extensible struct {
+	Coupons *[]string
+	Parts   []extensible
+	Gift    struct {
+		Notes *[]string `json:",omitempty"`
+	}
+}
+
+func (e extensible) MarshalJSON() ([]byte, error) {
+	object := map[string]any{"Parts": e.Parts, "Gift": e.Gift}
+	if e.Coupons != nil {
+		object["Coupons"] = e.Coupons
+	}
+	return json.Marshal(object)
+}
+
+func (e *extensible) UnmarshalJSON(text []byte) error {
+	type fields extensible
+	return json.Unmarshal(text, (*fields)(e))
+}
+
+// nullRing is written as null, whatever it points to.
+type nullRing struct{ Next *nullRing }
+
+func (nullRing) MarshalJSON() ([]byte, error) { return []byte("null"), nil }
+
+func TestPointerToNullIsAccepted(t *testing.T) {
+	type order struct {
+		Coupons *[]string `json:",omitempty"`
+		Extra   any       // so that the result is compared
+	}
+	generated := extensible{Coupons: new([]string)}
+	generated.Gift.Notes = new([]string)
+	cycle := &nullRing{}
+	cycle.Next = cycle
+	for i, err := range []error{
+		errorOf(t, new([]string)),
+		errorOf(t, new(map[string]int)),
+		errorOf(t, new(*int)),
+		errorOf(t, new(any)),
+		errorOf(t, new(json.RawMessage("null"))),
+		errorOf(t, &nullable{N: 1}),
+		errorOf(t, order{Coupons: new([]string)}),
+		errorOf(t, generated),
+		errorOf(t, extensible{Parts: []extensible{generated}}),
+		errorOf(t, cycle),
 	} {
 		if err != nil {
 			t.Errorf("result %d: %v", i, err)

@@ -1,6 +1,7 @@
 package results
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"encoding/json"
@@ -9,6 +10,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"reflect"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -62,6 +64,23 @@ func TestNilInterfaceIsReplayed(t *testing.T) {
 	wantReplayed(t, attempt{ID: "a"}, same)
 	wantReplayed[sql.Result](t, nil, same)
 	wantReplayed[any](t, nil, same)
+}
+
+func TestPointerToANilSliceIsReplayed(t *testing.T) {
+	type order struct {
+		ID      string    `json:"id"`
+		Coupons *[]string `json:"coupons,omitempty"` // as oapi-codegen generates it
+	}
+	type priced struct {
+		order
+		Discount *decimal.NullDecimal
+	}
+	coupons := func(o order) []string { return *cmp.Or(o.Coupons, new([]string)) }
+	equal := func(a, b order) bool { return a.ID == b.ID && slices.Equal(coupons(a), coupons(b)) }
+	for _, list := range [][]string{nil, {}, {"spring"}} {
+		wantReplayed(t, order{"a", &list}, equal)
+		wantReplayed(t, priced{order{"a", &list}, &decimal.NullDecimal{}}, func(a, b priced) bool { return equal(a.order, b.order) })
+	}
 }
 
 type cents struct{ n int }
