@@ -119,6 +119,7 @@ func (c *core) handleOutcome(ctx context.Context, w *waiter, result attemptResul
 	c.mu.Lock()
 	q := w.queue
 
+	c.measureOutageLocked(w, result, err)
 	if !result.failed() {
 		q.outage = nil
 		w.retries.reset()

@@ -67,6 +67,20 @@ func (r *retryState) backOff(now driver.Instant, left time.Duration) time.Durati
 	return delay
 }
 
+// measureOutageLocked reports the outcome of an attempt to c.downtime. A hold-back is a response, since late records are
+// stored during it.
+func (c *core) measureOutageLocked(w *waiter, result attemptResult, err error) {
+	_, heldBack := errors.AsType[*driverkit.HoldBackError](err)
+	switch {
+	case result.failed() && !heldBack:
+		c.downtime.OnFailure(w.sent)
+	case w.target.kind == driver.Once && w.queue.outage != nil: // Other shards may have responded meanwhile.
+		c.downtime.OnResponse(w.failingSince())
+	default:
+		c.downtime.OnResponse(w.sent)
+	}
+}
+
 // onFailedLocked lets w retry after a backoff. Once the outage has lasted for the retry period of w, or of a waiter
 // behind it, that waiter fails.
 func (c *core) onFailedLocked(ctx context.Context, w *waiter, result attemptResult, err error) {
@@ -163,7 +177,12 @@ func (w *waiter) retryTimeLeft(now driver.Instant) time.Duration {
 	if now < o.resumes && (w.try || w.deadline != 0 && w.deadline < o.resumes) {
 		return 0
 	}
-	return w.retryPeriod() - now.Sub(max(o.since, o.resumes, w.since))
+	return w.retryPeriod() - now.Sub(w.failingSince())
+}
+
+// failingSince returns from when the current outage of its queue counts for w.
+func (w *waiter) failingSince() driver.Instant {
+	return max(w.queue.outage.since, w.queue.outage.resumes, w.since)
 }
 
 // requestTimeout bounds one request of w. It doubles after each failure, because the backend may be slow.

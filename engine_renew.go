@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
@@ -69,6 +70,11 @@ func (c *core) renew(batch []*hold, args []driver.Hold, timeout time.Duration) {
 	var after deferred
 	c.mu.Lock()
 	now := driver.Now()
+	if slices.ContainsFunc(errs, func(err error) bool { return err == nil || errors.Is(err, ErrNotHeld) }) {
+		c.downtime.OnResponse(sent)
+	} else {
+		c.downtime.OnFailure(sent)
+	}
 	for i, h := range batch {
 		close(h.renewing)
 		h.renewing = nil

@@ -23,6 +23,9 @@
 //	500  the outcome is unknown, or there is a mistake in the configuration, such as a backend without Once
 //	503  the backend is unavailable, or the client is closed
 //
+// After an outage of half the TTL or more, a request without a stored response gets 503 for up to 10 s longer. Handlers
+// that have finished during the outage need that time to store their responses: see [pawl.Once].
+//
 // An outage of the backend is logged at most once a minute, with the number of requests that it has refused.
 //
 // # Handlers

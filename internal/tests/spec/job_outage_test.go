@@ -324,11 +324,10 @@ func TestOnceOfADeadProcessIsTakenOverAfterAnOutage(t *testing.T) {
 		err := once(waiter.locks.With(pawl.Options{Wait: 35 * time.Second}), "payment")
 		wantIs(s, err, pawl.ErrUnavailable, context.DeadlineExceeded)
 		wantText(s, err, "may have finished during an outage")
-		wantIs(s, once(waiter.locks, "another key"), nil)
 		want(s, "the time", time.Since(s.epoch), 36*time.Second)
 
 		wantIs(s, once(waiter.locks, "payment"), nil)
-		if took := time.Since(s.epoch); runs.Load() != 3 || took > 44*time.Second {
+		if took := time.Since(s.epoch); runs.Load() != 2 || took > 44*time.Second {
 			t.Errorf("%d runs after %v", runs.Load(), took)
 		}
 	})
