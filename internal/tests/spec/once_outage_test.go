@@ -176,6 +176,28 @@ func TestShortFailureDelaysOnlyAOnceWhoseHolderWasSeen(t *testing.T) {
 	})
 }
 
+// The backend has responded to others while the request was waiting.
+func TestRequestThatHangsAloneIsNoOutage(t *testing.T) {
+	withSite(t, func(s *site) {
+		p := s.addServer(0)
+		p.setFault("hung", hangs)
+		s.jobs.Go(func() { p.locks.Mutex("hung").Lock(s.ctx) })
+		for range 30 {
+			time.Sleep(time.Second)
+			want(s, "the delay", s.delayOfNewOnce(p.locks.With(pawl.Options{TTL: 6 * time.Second})), time.Duration(0))
+		}
+	})
+}
+
+func TestLatencyIsNoOutage(t *testing.T) {
+	withSite(t, func(s *site) {
+		p := s.addServer(0)
+		p.setFault("stock", takes(900*time.Millisecond))
+		wantIs(s, p.locks.Mutex("stock").Do(s.ctx, nothing), nil)
+		want(s, "the delay", s.delayOfNewOnce(p.locks.With(pawl.Options{TTL: time.Second})), time.Duration(0))
+	})
+}
+
 // The client sends nothing between its failures, or after them.
 func TestIdleTimeIsNoOutage(t *testing.T) {
 	for name, pauses := range map[string][]time.Duration{
