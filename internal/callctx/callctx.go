@@ -7,6 +7,7 @@ import "context"
 type (
 	forWriteKey    struct{}
 	holdsOnlyKey   struct{}
+	seekHoldKey    struct{}
 	scratchRootKey struct{}
 )
 
@@ -27,6 +28,18 @@ func HoldsOnly(ctx context.Context) context.Context {
 
 // IsHoldsOnly reports whether ctx comes from [HoldsOnly].
 func IsHoldsOnly(ctx context.Context) bool { return ctx.Value(holdsOnlyKey{}) != nil }
+
+// SeekHold returns a copy of ctx for an Inspect that has to show whether the hold with the given ID exists. The ID comes from
+// the history of a job. A driver that shares its results with another layout then searches that layout too.
+func SeekHold(ctx context.Context, id string) context.Context {
+	return context.WithValue(ctx, seekHoldKey{}, id)
+}
+
+// SoughtHold returns the ID that [SeekHold] has put into ctx, or "".
+func SoughtHold(ctx context.Context) string {
+	id, _ := ctx.Value(seekHoldKey{}).(string)
+	return id
+}
 
 // ScratchRoot is a temporary root that pawl doctor requests from a driver's Open, so that its exercise creates no
 // directory that applications share. Only zklock needs that, because a directory there belongs to the user who creates it.
