@@ -81,6 +81,13 @@ func (c *core) measureOutageLocked(w *waiter, result attemptResult, err error) {
 	}
 }
 
+// endOfOutageDelay returns from when a Once with the given TTL may run after the last long outage.
+func (c *core) endOfOutageDelay(ttl time.Duration) time.Time {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.downtime.Time(ttl)
+}
+
 // onFailedLocked lets w retry after a backoff. Once the outage has lasted for the retry period of w, or of a waiter
 // behind it, that waiter fails.
 func (c *core) onFailedLocked(ctx context.Context, w *waiter, result attemptResult, err error) {
