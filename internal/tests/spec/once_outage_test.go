@@ -246,6 +246,22 @@ func TestLongOutageDelaysOnlyNewRunsAndOnlyForTenSeconds(t *testing.T) {
 	})
 }
 
+func TestDelayedOnceKeepsItsWaitWhileItsReleaseHangs(t *testing.T) {
+	inWorld(t, func(t *world) {
+		c, wire := t.process()
+		wire.all("Try", fault{Never: true, Err: errCertain})
+		time.AfterFunc(20*time.Second, wire.heal)
+		wantIs(t, c.Mutex("stock").Do(t.Context(), nothing), nil)
+
+		wire.all("Release", fault{Never: true, Hang: true})
+		began := time.Now()
+		_, err := pawl.Once(t.Context(), c.With(pawl.Options{Wait: time.Second}), "x", day, func(context.Context) (int, error) { return 1, nil })
+		wantIs(t, err, pawl.ErrUnavailable)
+		want(t, "the wait", time.Since(began), time.Second)
+		wire.heal()
+	})
+}
+
 // All other requests of the client fail, so it cannot tell that the backend works between those of the Once.
 func TestFailingNameDelaysAOnceOnlyOnce(t *testing.T) {
 	withSite(t, func(s *site) {
