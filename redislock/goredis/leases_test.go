@@ -1,6 +1,7 @@
 package goredis_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net"
@@ -13,6 +14,8 @@ import (
 	"github.com/redis/rueidis"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/internal/tests/redisadvice"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/redislock"
 	"github.com/pawl-lock/pawl/redislock/internal/locktest"
 	"github.com/pawl-lock/pawl/redislock/redistest"
@@ -109,23 +112,68 @@ func TestFailureBehindSentinelsCostsNoLease(t *testing.T) {
 	}
 }
 
+// advisedGoRedis returns a client with the options that docs/redis.md advises for Sentinels. dial may be nil.
+func advisedGoRedis(t *testing.T, sentinel string, dial func(context.Context, string, string) (net.Conn, error)) *redis.Client {
+	c := redis.NewFailoverClient(&redis.FailoverOptions{MasterName: "mymaster", SentinelAddrs: []string{sentinel}, Dialer: dial,
+		MaxRetries: -1, ReadTimeout: redisadvice.SentinelReadTimeout})
+	t.Cleanup(func() { c.Close() })
+	return c
+}
+
 // Neither library leaves a silent Sentinel by default, so these clients have the options of docs/redis.md.
 func TestSilentHostOfPrimaryAndSentinelCostsNoLease(t *testing.T) {
 	t.Parallel()
 	s := locktest.AdvisedSentinel(t)
-	first := addrsOf(s.Sentinels[:1]) // The clients learn of the others from it.
+	first := s.Sentinels[0].Addr // The clients learn of the others from it.
 	all := bothWays(func(o *redislock.Options) drivers {
-		advised := redis.NewFailoverClient(&redis.FailoverOptions{MasterName: "mymaster", SentinelAddrs: slices.Clone(first),
-			MaxRetries: -1, ReadTimeout: 2 * time.Second})
-		t.Cleanup(func() { advised.Close() })
 		return drivers{
-			"Open":     openURL(t, "redis+sentinel://"+first[0]+"/mymaster", o),
-			"go-redis": over(t, advised, o),
-			"rueidis": overRueidis(t, rueidis.ClientOption{InitAddress: slices.Clone(first),
+			"Open": openURL(t, "redis+sentinel://"+first+"/mymaster", o),
+			"rueidis": overRueidis(t, rueidis.ClientOption{InitAddress: []string{first},
 				Sentinel: rueidis.SentinelOption{MasterSet: "mymaster",
 					Dialer: net.Dialer{Timeout: 2 * time.Second, KeepAlive: time.Second}}}, o),
 		}
 	})
+	all["go-redis"] = over(t, advisedGoRedis(t, first, nil), nil) // For Replicas, the page advises Open.
+	keepsLeases(t, all, s.Servers[0], func() { pauseForGood(t, s.Servers[0], s.Sentinels[0]) })
+}
+
+// It waits for that Sentinel twice, and a third time while it reads all of them.
+func TestGoRedisLeavesASilentSentinelWithinOneDial(t *testing.T) {
+	t.Parallel()
+	s := locktest.SteadySentinel(t)
+	c := advisedGoRedis(t, s.Sentinels[0].Addr, nil)
+	if err := c.Ping(t.Context()).Err(); err != nil {
+		t.Fatal(err)
+	}
+
+	pauseForGood(t, s.Sentinels[0])
+	ctx, cancel := context.WithTimeout(t.Context(), c.Options().DialTimeout)
+	defer cancel()
+	conn, err := c.Options().Dialer(ctx, "tcp", "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	conn.Close()
+}
+
+// A dial that fails costs the leases of only some clients, so there are many.
+func TestSilentHostCostsNoLeaseOfGoRedisAtHighLatency(t *testing.T) {
+	t.Parallel()
+	s := locktest.AdvisedSentinel(t)
+	proxies := map[string]string{}
+	for _, server := range slices.Concat(s.Servers, s.Sentinels) {
+		network := testkit.StartProxy(t, server.Addr)
+		network.Delay(50 * time.Millisecond)
+		proxies[server.Addr] = network.Addr
+	}
+	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, network, proxies[addr])
+	}
+
+	all := drivers{}
+	for i := range 16 {
+		all[fmt.Sprintf("client %d:", i)] = over(t, advisedGoRedis(t, s.Sentinels[0].Addr, dial), nil)
+	}
 	keepsLeases(t, all, s.Servers[0], func() { pauseForGood(t, s.Servers[0], s.Sentinels[0]) })
 }
 

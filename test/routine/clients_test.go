@@ -10,6 +10,7 @@ import (
 	"github.com/redis/rueidis"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/redisadvice"
 	"github.com/pawl-lock/pawl/redislock"
 	"github.com/pawl-lock/pawl/redislock/goredis"
 	"github.com/pawl-lock/pawl/redislock/plain"
@@ -35,7 +36,7 @@ func (d *deployment) clientKinds() []clientKind {
 
 	case sentinel:
 		addrs := addresses(d.sentinels.Sentinels)
-		o := redis.UniversalOptions{Addrs: addrs, MasterName: "mymaster", MaxRetries: -1, ReadTimeout: 2 * time.Second} // as advised
+		o := redis.UniversalOptions{Addrs: addrs, MasterName: "mymaster", MaxRetries: -1, ReadTimeout: redisadvice.SentinelReadTimeout}
 		byLatency := o
 		byLatency.RouteByLatency = true
 		return []clientKind{d.byURL("redis+sentinel://", addrs, "mymaster"), d.byGoRedis("go-redis", o), d.byGoRedis("RouteByLatency", byLatency)}

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
@@ -18,6 +19,9 @@ const (
 	Primaries     = 3    // of a cluster, at least
 	FailureMillis = 5000 // down-after-milliseconds and cluster-node-timeout, at most
 )
+
+// SentinelReadTimeout is the ReadTimeout of a go-redis client behind Sentinels.
+const SentinelReadTimeout = time.Second
 
 // The settings, each as "name value".
 var (

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 )
 
 const page = "../../../docs/redis.md"
@@ -32,5 +33,12 @@ func TestSettingsAreThoseOfThePage(t *testing.T) {
 		if !strings.Contains(text, want) {
 			t.Errorf("the page does not advise %s", want)
 		}
+	}
+}
+
+func TestSentinelOptionsAreThoseOfThePage(t *testing.T) {
+	want := "`MaxRetries: -1` and `ReadTimeout: time.Second`"
+	if !strings.Contains(Section(t, page, "Configure a Sentinel client"), want) || SentinelReadTimeout != time.Second {
+		t.Errorf("the page must advise %s, and the tests run a ReadTimeout of %v", want, SentinelReadTimeout)
 	}
 }
