@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -84,6 +85,43 @@ func TestCommandsOfAContendedMutex(t *testing.T) {
 			t.Errorf("%s: commands %+v, want at most %+v", c.name, got, c.want)
 		}
 		t.Logf("%s: %+v", c.name, got)
+	}
+}
+
+// Otherwise a queue costs the square of its waiters. Each count is the least of a few rounds, as above.
+func TestCommandsDoNotGrowWithTheQueue(t *testing.T) {
+	t.Parallel()
+	s, raw := start(t)
+	opts := &redislock.Options{NoMessages: true} // without heartbeats
+	for layout, d := range map[string]*redislock.Driver{"pawl": locktest.Open(t, s.URL, opts), "redisson": openRedisson(t, s.URL, opts)} {
+		newPeer(t, raw).listen("pawl:client:" + clientOf(idOf(d))) // so that its waiters count as present
+		for _, c := range []struct{ holder, waiters, last driver.Kind }{
+			{driver.Exclusive, driver.Exclusive, driver.Exclusive},
+			{driver.Fair, driver.Fair, driver.Fair},
+			{driver.Permits, driver.Permits, driver.Permits},
+			{driver.Write, driver.Write, driver.Write},
+			{driver.Write, driver.Read, driver.Read},
+			{driver.Read, driver.Write, driver.Read},
+		} {
+			cost := func(waiters int) int64 {
+				name := fmt.Sprint(layout, c, waiters)
+				newContender(t, d, c.holder, name).get()
+				for range waiters {
+					newContender(t, d, c.waiters, name).refused()
+				}
+				var rounds [5]int64
+				for i := range rounds {
+					w := newContender(t, d, c.last, name)
+					for _, n := range commandsOf(t, raw, func() { w.refused(); w.refused(); w.leave() }) {
+						rounds[i] += n
+					}
+				}
+				return slices.Min(rounds[:])
+			}
+			if few, many := cost(2), cost(200); many > few {
+				t.Errorf("%s %+v: a waiter costs %d commands behind 2 others, and %d behind 200", layout, c, few, many)
+			}
+		}
 	}
 }
 

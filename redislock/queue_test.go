@@ -10,6 +10,9 @@ import (
 	"sync"
 	"testing"
 	"time"
+	"uuid"
+
+	"github.com/redis/rueidis"
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
@@ -94,6 +97,100 @@ func TestDeadFirstWaiterCostsMilliseconds(t *testing.T) {
 		live.acquireEventually().release()
 		if took := time.Since(begin); took > 5*time.Second {
 			t.Errorf("%s: an idle head cost %v", kind, took)
+		}
+	}
+}
+
+// Such a waiter is removed only when those ahead of it are served. It must not keep a notification from the next.
+func TestWaiterThatIsGoneFromTheMiddleOfAQueueDelaysNobody(t *testing.T) {
+	t.Parallel()
+	s, raw := start(t)
+	for layout, url := range map[string]string{"pawl": s.URL, "redisson": s.URL + "?layout=redisson"} {
+		for _, gone := range []string{"dead", "expired"} {
+			d := locktest.Open(t, url, nil)
+			// enqueue queues a first waiter, more than a page of waiters that are gone, and a last one.
+			enqueue := func(name string, kind, lastKind driver.Kind) (first, last *contender) {
+				first, last = newContender(t, d, kind, name), newContender(t, d, lastKind, name)
+				first.refused()
+				other := locktest.Open(t, url, nil)
+				for range 40 {
+					newContender(t, other, kind, name).refused()
+				}
+				if gone == "dead" {
+					other.Close()
+					testkit.Eventually(t, "a channel without a subscriber", func() bool {
+						return len(list(t, raw, "PUBSUB", "CHANNELS", "pawl:client:"+clientOf(idOf(other)))) == 0
+					})
+				} else {
+					queue := list(t, raw, "KEYS", "*"+name+"*:line")[0]
+					for _, member := range list(t, raw, "ZRANGE", queue, "1", "-1") {
+						do(t, raw, "ZADD", strings.TrimSuffix(queue, "line")+"due", "1", member)
+					}
+				}
+				last.refused()
+				forgetSignals(t, raw, d, last)
+				return first, last
+			}
+
+			name := layout + " " + gone + " behind a writer that leaves"
+			newContender(t, d, driver.Read, name).get()
+			writer, reader := enqueue(name, driver.Write, driver.Read)
+			writer.leave()
+			reader.notified().acquireEventually()
+
+			name = layout + " " + gone + " behind a waiter that is paused"
+			holder := newContender(t, d, driver.Permits, name).get()
+			_, last := enqueue(name, driver.Permits, driver.Permits)
+			holder.release()
+			last.notified().acquireEventually()
+		}
+	}
+}
+
+// awaitMessages returns when d has received all that was published so far.
+func awaitMessages(t *testing.T, raw rueidis.Client, d *redislock.Driver) {
+	name := uuid.NewV4().String()
+	holder, waiter := newContender(t, d, driver.Exclusive, name).get(), newContender(t, d, driver.Exclusive, name)
+	waiter.refused()
+	for range 2 { // The first signal may be that of its subscription.
+		do(t, raw, "PUBLISH", "pawl:client:"+clientOf(waiter.r.ID), waiter.r.ID)
+		waiter.notified()
+	}
+	waiter.leave()
+	holder.release()
+}
+
+// forgetSignals discards the notifications that waiters of d have got so far.
+func forgetSignals(t *testing.T, raw rueidis.Client, d *redislock.Driver, waiters ...*contender) {
+	awaitMessages(t, raw, d)
+	for _, w := range waiters {
+		select {
+		case <-w.signals:
+		default:
+		}
+	}
+}
+
+// The first waiter is admitted, and the second is told to check later.
+func TestReleaseNotifiesOnlyTheHeadOfTheQueue(t *testing.T) {
+	t.Parallel()
+	s, raw := start(t)
+	for layout, d := range map[string]*redislock.Driver{"pawl": locktest.Open(t, s.URL, nil), "redisson": openRedisson(t, s.URL, nil)} {
+		for _, kind := range []driver.Kind{driver.Exclusive, driver.Fair, driver.Write, driver.Permits} {
+			name := layout + " " + kind.String()
+			holder, waiters := newContender(t, d, kind, name).get(), make([]*contender, 20)
+			for i := range waiters {
+				waiters[i] = newContender(t, d, kind, name)
+				waiters[i].refused()
+			}
+			forgetSignals(t, raw, d, waiters...)
+
+			holder.release()
+			waiters[0].notified()
+			awaitMessages(t, raw, d)
+			if i := slices.IndexFunc(waiters[2:], func(w *contender) bool { return len(w.signals) > 0 }); i >= 0 {
+				t.Errorf("%s: the waiter at position %d was notified", name, i+2)
+			}
 		}
 	}
 }

@@ -65,6 +65,7 @@ func TestRedisson(t *testing.T) {
 	t.Run("pool", func(t *testing.T) { testPool(t, java, golang) })
 	golang2 := start(t, s, "Go", long)
 	t.Run("forceUnlock", func(t *testing.T) { testForceUnlock(t, java, golang, golang2) })
+	t.Run("beside a queue of Go's", func(t *testing.T) { testBesideAQueue(t, java, golang, golang2) })
 	t.Run("killed in the queue", func(t *testing.T) { testKilledInQueue(t, s, java, golang, golang2) })
 }
 
@@ -142,6 +143,27 @@ func testPool(t *testing.T, java, golang *peer) {
 		j.refused(pool)
 		g.do("unlock", pool)
 		th.do("lock", pool)
+	}
+}
+
+// While a process of Go's waits too, a release publishes the number of free permits with a sign.
+func testBesideAQueue(t *testing.T, java, golang, golang2 *peer) {
+	pool := lock{"permits:1", "queued"}
+	holder, j, g := golang.thread(t), java.thread(t), golang2.thread(t)
+	holder.do("lock", pool)
+	for _, waiter := range []*thread{j, g} {
+		waiter.send("lock", pool)
+		waiter.send("unlock", pool)
+		waiter.waits(some)
+	}
+
+	freed := holder.send("unlock", pool)
+	holder.expect("ok")
+	for _, waiter := range []*thread{j, g} {
+		if waiter.expect("ok").at.Sub(freed) > soon {
+			t.Errorf("%s was not notified", waiter.p.side)
+		}
+		waiter.expect("ok")
 	}
 }
 

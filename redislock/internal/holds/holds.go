@@ -67,6 +67,9 @@ type Waiting struct {
 	Alive    time.Duration // for how long it counts as alive in the queue; 0: there is no queue, and it polls
 	Channels []string      // where releases are published, besides the channel of its client
 	Sharded  bool          // in a cluster, by sharded messages too
+
+	// Ignores, unless it is nil, reports whether a message on Channels is no reason to try.
+	Ignores func(message string) bool
 }
 
 // Release is the end of a hold or of a wait.

@@ -67,7 +67,7 @@ func (w *waiter) startListening(how Waiting) {
 	if w.stop == nil && how.Channels != nil {
 		w.subscribed = false
 		w.stop = d.server.Listen(func(message string) {
-			if message != "" {
+			if message != "" && (how.Ignores == nil || !how.Ignores(message)) {
 				d.dispatcher.notifyLater(id, 0)
 			}
 		}, how.Sharded, how.Channels...)

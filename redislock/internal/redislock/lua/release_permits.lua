@@ -36,7 +36,8 @@ local function release(k, r)
   if free and returned > 0 then
     local channel = redisson.semaphoreChannel(k)
     free = redis.call('INCRBY', k.lock, decimal(returned))
-    redisson.publish(channel, free)
+    -- Redisson reads "+2" as 2. pawl's waiters ignore it, since those whose turn it is are admitted below.
+    redisson.publish(channel, redis.call('EXISTS', k.queue) == 1 and string.format('%+.0f', free) or free)
     if free <= returned then redisson.yield(k, channel) end -- all were taken
   end
   if free then weighted.admit(k, free) end

@@ -17,6 +17,9 @@ local maxPoll = 10000
 -- request. This is also the most that a wrong clock can gain.
 local maxSkew = 500000
 
+-- How many waiters queue.members reads with one command.
+local pageSize = 16
+
 -- How many waiters behind the admitted one are told to check later. Where subscribers cannot be counted, several may
 -- be dead.
 queue.backups = script.sharded and 8 or 1
@@ -26,6 +29,19 @@ function queue.client(m) return string.match(m, '^[^:]*') end
 function queue.deadline(k, m) return tonumber(redis.call('ZSCORE', k.deadlines, m) or '0') end
 
 function queue.head(k) return redis.call('ZRANGE', k.queue, '0', '0')[1] end
+
+-- members iterates over the waiters in their order. It reads a page at a time, so a loop that ends early costs little.
+-- The loop may remove those that it has got: the unread ones remain the last of the queue.
+function queue.members(k)
+  local unread, page = redis.call('ZCARD', k.queue), {}
+  return function()
+    if #page == 0 and unread > 0 then
+      page = redis.call('ZRANGE', k.queue, decimal(-unread), decimal(math.min(pageSize - unread, 0) - 1))
+      unread = unread - #page
+    end
+    return table.remove(page, 1)
+  end
+end
 
 function queue.position(k, m) return redis.call('ZRANK', k.queue, m) or redis.call('ZCARD', k.queue) end
 
@@ -106,8 +122,7 @@ end
 
 -- notifyHead tells the first waiter that is not known to be gone to try.
 function queue.notifyHead(k)
-  for i = 0, redis.call('ZCARD', k.queue) - 1 do
-    local m = redis.call('ZRANGE', k.queue, decimal(i), decimal(i))[1]
+  for m in queue.members(k) do
     if queue.deadline(k, m) > now.ms and queue.notify(k, m) then return end
   end
 end

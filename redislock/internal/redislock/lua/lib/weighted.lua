@@ -9,22 +9,26 @@ local function weight(m) return tonumber(string.match(m, '%*(%d+)$') or '1') end
 function weighted.member(r) return r.id .. '*' .. decimal(r.weight) end
 
 -- blocked returns nil if r fits into what is free after those ahead of it. Otherwise it returns when (ms) the grace
--- period of one of those ends, or 0. It admits those ahead that fit, and removes those that are gone.
+-- period of one of those ends, or 0. It admits those ahead that fit, and removes those that are gone. It reads no further
+-- than the first waiter that does not fit, since nobody may overtake that one.
 function weighted.blocked(k, r, free)
   local me, ahead, retryAt = weighted.member(r), 0, 0
   queue.addIfEarlier(k, me, r)
-  for _, m in ipairs(redis.call('ZRANGE', k.queue, '0', '-1')) do
+  for m in queue.members(k) do
     if m == me then break end
     local deadline, w, graceEnds = queue.deadline(k, m), weight(m), nil
     if deadline <= now.ms then
       queue.remove(k, m)
     elseif queue.admitted(k, m, deadline) then
       graceEnds = deadline
-    elseif ahead + w > free then
-      if queue.present(k, m) then ahead = ahead + w else queue.remove(k, m) end
-    else
+    elseif ahead + w <= free then
       local grace = queue.admit(k, m)
       graceEnds = grace and now.ms + grace
+    elseif queue.present(k, m) then
+      ahead = ahead + w
+      break
+    else
+      queue.remove(k, m)
     end
     if graceEnds then ahead, retryAt = ahead + w, retryAt == 0 and graceEnds or math.min(retryAt, graceEnds) end
   end
@@ -32,21 +36,24 @@ function weighted.blocked(k, r, free)
 end
 
 -- admit admits the waiters at the head that fit together, and tells the next to check when their grace has ended. It
--- reports whether anybody is admitted.
+-- removes those that are gone, and reports whether anybody is admitted.
 function weighted.admit(k, free)
-  local needed, longest, all = 0, 0, redis.call('ZRANGE', k.queue, '0', '-1')
-  for i, m in ipairs(all) do
+  local needed, longest, told = 0, 0, 0
+  for m in queue.members(k) do
     local deadline = queue.deadline(k, m)
     if deadline <= now.ms then
       queue.remove(k, m)
-    elseif needed + weight(m) > free then
-      for j = i, needed > 0 and math.min(i + queue.backups - 1, #all) or 0 do
-        queue.notify(k, all[j], (j - i + 1) * longest)
-      end
-      break
-    else
+    elseif told == 0 and needed + weight(m) <= free then
       local grace = queue.admitted(k, m, deadline) and deadline - now.ms or queue.admit(k, m)
       if grace then needed, longest = needed + weight(m), math.max(longest, grace) end
+    elseif not queue.present(k, m) then
+      queue.remove(k, m)
+    elseif needed == 0 then
+      break
+    else
+      told = told + 1
+      queue.notify(k, m, told * longest)
+      if told == queue.backups then break end
     end
   end
   return needed > 0
