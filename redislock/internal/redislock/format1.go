@@ -32,16 +32,14 @@ func format1Layout(l *layout, prefix, own string) *format1.Layout {
 // Migrate implements pawl migrate (docs/upgrading.md). It is for modules of this tree, since the type of
 // the items is internal.
 func (d *Driver) Migrate(ctx context.Context, dryRun bool, report func(migration.Item)) error {
-	if err := d.format1.Migrate(ctx, dryRun, report); err != nil || dryRun {
+	if err := d.format1.Migrate(ctx, dryRun, report); err != nil {
 		return err
 	}
-	if kept, err := d.server.BeginBackups(ctx); err != nil || !kept {
-		return err
+	run := &backupRun{Driver: d, report: report}
+	if dryRun {
+		return run.preview(ctx)
 	}
-	if err := d.server.SweepAll(); err != nil {
-		return err
-	}
-	return d.backUpResults(ctx, d.ownKeyPrefix(""), moveMisplaced, report)
+	return run.backUpAll(ctx)
 }
 
 // NeedsMigration reports whether the server has data of stored format 1 that pawl migrate has not copied, as far as the

@@ -81,15 +81,21 @@ func (s *Server) callOnBackups() {
 	}
 }
 
-// BeginBackups probes every primary, and reports whether backups are kept. If so, other processes will keep them too.
-func (s *Server) BeginBackups(ctx context.Context) (kept bool, _ error) {
+// KeepsBackups probes every primary, and reports whether backups are kept.
+func (s *Server) KeepsBackups(ctx context.Context) (bool, error) {
+	err := s.probeAll(ctx)
+	return err == nil && s.backups().areKept(), err
+}
+
+// BeginBackups is KeepsBackups. If they are kept, other processes will keep them too.
+func (s *Server) BeginBackups(ctx context.Context) (bool, error) {
 	s.backupState.copying.Store(true) // The caller does the work of OnBackups.
 	defer s.backupState.copying.Store(false)
-	if err := s.probeAll(ctx); err != nil {
-		return false, err
+	kept, err := s.KeepsBackups(ctx)
+	if kept {
+		s.publishBackups(ctx, time.Now().Add(maxTimeout))
 	}
-	s.publishBackups(ctx, time.Now().Add(maxTimeout))
-	return s.backups().areKept(), nil
+	return kept, err
 }
 
 // BackupClaimKey returns a key with which the callers of OnBackups in all processes can choose one.

@@ -1,7 +1,6 @@
 package server
 
 import (
-	"context"
 	"math"
 	"strings"
 
@@ -20,6 +19,19 @@ func BackupSize(lock string, records int) int64 {
 type Room struct {
 	Free      int64 // before it evicts a key
 	Evictable int64 // what it can gain by evicting all keys that have a TTL
+	Hidden    bool  // the server does not show its limit, so the others are 0
+}
+
+// minRoom is taken to be there on a server that hides its limit. A single ordinary write can take as much.
+const minRoom = 1 << 20
+
+// Spare returns the memory that can be taken without harm to the application. The other half of what is free allows for
+// its writes. A full cache has nothing free, and loses only the next few keys that it would evict anyway.
+func (r Room) Spare() int64 {
+	if r.Hidden {
+		return minRoom
+	}
+	return max(r.Free/2+r.Evictable/20, 0)
 }
 
 // roomOf estimates the room of a server with n backups of a total size. It assumes that the other keys are of equal size.
@@ -28,8 +40,8 @@ func roomOf(info map[string]string, n, size int64) Room {
 	switch {
 	case info["maxmemory"] == "0":
 		return Room{Free: math.MaxInt64 / 2}
-	case limit == 0: // It is hidden.
-		return Room{Evictable: math.MaxInt64 / 2}
+	case limit == 0:
+		return Room{Hidden: true}
 	case evictionOf(info) == evictsNothing:
 		return Room{Free: limit - used}
 	}
@@ -78,49 +90,4 @@ func textLength(value any) (n int) {
 		}
 	}
 	return n + len(wire.Reply{Value: value}.String())
-}
-
-// Contents is what one primary has under a prefix.
-type Contents struct {
-	Keys []string
-	Room Room
-
-	// Misplaced has the index of each lock whose backup is in the place for a cluster, although the server is none.
-	Misplaced map[string]string
-}
-
-// ScanContents returns the contents of each primary. The prefix must be that of locks.
-func (s *Server) ScanContents(ctx context.Context, prefix string) ([]Contents, error) {
-	nodes, err := s.primaries(ctx)
-	if err != nil {
-		return nil, err
-	}
-
-	var all []Contents
-	for _, p := range nodes {
-		keys, err := p.do.findKeys(ctx, "*"+globs.Replace(prefix)+"*")
-		if err != nil {
-			return nil, err
-		}
-		c, backups := Contents{Misplaced: map[string]string{}}, []string(nil)
-		for _, key := range keys {
-			switch lock, place := s.lockOf(key); {
-			case !strings.HasPrefix(lock, prefix):
-			case place == nowhere:
-				c.Keys = append(c.Keys, key)
-			case place == indexPerSlot && s.backups().place == oneIndex:
-				c.Misplaced[lock] = s.indexOf(place, lock)
-			default:
-				backups = append(backups, key)
-			}
-		}
-
-		info, err := p.do.info()
-		if err != nil && !isFinal(err) {
-			return nil, err
-		}
-		c.Room = s.room(p.do, info, backups)
-		all = append(all, c)
-	}
-	return all, nil
 }

@@ -29,7 +29,7 @@ func (s *Server) examineEviction(ctx context.Context, l *checkup.List, do node, 
 		l.Fail(check, why.remedy, "a full server deletes locks and results, since %s: "+
 			"a lock can have two holders, and from the first eviction on, Once and jobs are refused", why.cause)
 	case e == evictionUnknown:
-		l.Fine(check, "locks and results have backups, which a volatile-* policy does not evict; "+
+		l.Fine(check, "new locks and results have backups, which a volatile-* policy does not evict; "+
 			"not checked: maxmemory-policy, which the server hides, and which must not be allkeys-*")
 	case e == evictsNothing && percentUsed(info, 0) > fullPercent:
 		l.Warn(check, "raise maxmemory, or delete what is not needed",
@@ -66,5 +66,5 @@ func (s *Server) examineBackupMemory(ctx context.Context, l *checkup.List, do no
 			"keys that cannot be evicted: a full server refuses locks, and the application's writes", fixed)
 		return
 	}
-	l.Fine("eviction", "locks and results have backups, which the server does not evict")
+	l.Fine("eviction", "new locks and results have backups, which the server does not evict")
 }

@@ -14,6 +14,7 @@ import (
 
 func newMigrate(g *cmdkit.Globals) *cobra.Command {
 	var dryRun bool
+	var room uint32
 	c := &cobra.Command{
 		Use:   "migrate",
 		Short: "Copy the locks' data from stored format 1 to the current one",
@@ -26,7 +27,8 @@ default database to the default directory. Stop the old processes first. Nothing
 is deleted, and an interrupted migration can be repeated.
 
 On a Redis that may evict keys, it also backs up the existing results, unless the
-server has no room for that. No process has to stop. A dry run leaves them out.
+server has no room for that. No process has to stop. If the server hides its
+memory limit, it prints how much the backups need, and --room lets it go on.
 
 Exit code 0: done; 1: an entry was left, because it is in use or unreadable, or a
 result has vanished before it had a backup.`,
@@ -38,7 +40,7 @@ result has vanished before it had a backup.`,
 				return err
 			}
 			entries, backups := map[migration.State]int{}, map[migration.State]int{}
-			ctx, hide := g.ShowProgress(c.Context())
+			ctx, hide := g.ShowProgress(migration.WithRoom(c.Context(), int64(room)<<20))
 			err = g.Migrate(ctx, t, dryRun, func(i migration.Item) {
 				counts := entries
 				if i.What == migration.Backup {
@@ -60,22 +62,27 @@ result has vanished before it had a backup.`,
 			} else if err != nil {
 				return exit.FromBackend(t.Source, err)
 			}
-			verb := "copied"
-			if dryRun {
-				verb = "to copy"
-			}
-			return reportMigration(c.OutOrStdout(), verb, entries, backups)
+			return reportMigration(c.OutOrStdout(), dryRun, entries, backups)
 		},
 	}
 	c.Flags().BoolVar(&dryRun, "dry-run", false, "count what would be copied, and write nothing")
+	c.Flags().Uint32Var(&room, "room", 0, "let backups take so many `MB` on each Redis that hides its memory limit")
 	return c
 }
 
 // reportMigration prints the counts of the entries of format 1 and of the backups, and returns an error if any has failed.
-func reportMigration(out io.Writer, verb string, entries, backups map[migration.State]int) error {
+func reportMigration(out io.Writer, dryRun bool, entries, backups map[migration.State]int) error {
+	verb := "copied"
+	if dryRun {
+		verb = "to copy"
+	}
 	left := entries[migration.Held] + entries[migration.Conflict] + entries[migration.Unreadable]
 	text := fmt.Sprintf("%d %s, %d already present, %d left\n", entries[migration.Copied], verb, entries[migration.Present], left)
-	if len(backups) > 0 {
+	switch {
+	case len(backups) == 0:
+	case dryRun:
+		text += fmt.Sprintf("results: %d to back up\n", backups[migration.Copied])
+	default:
 		text += fmt.Sprintf("results: %d backed up, %d had a backup, %d vanished\n", backups[migration.Copied],
 			backups[migration.Present], backups[migration.Vanished])
 	}

@@ -7,7 +7,7 @@
 //
 // The checks of each backend are in these files:
 //
-//	Redis                   redislock/internal/server/examine*.go
+//	Redis                   redislock/internal/server/examine*.go; a dry run of pawl migrate finds missing backups
 //	SQL                     sqllock/internal/doctor, with their statements in sqllock/*.sql; sqllock/examine.go calls them
 //	sqllock/tables          cmd/pawl/internal/backend/layout.go
 //	files, memory           inspect.go of the driver

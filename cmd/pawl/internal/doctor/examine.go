@@ -172,14 +172,17 @@ func examineLeftovers(ctx context.Context, g *cmdkit.Globals, l *checkup.List, i
 		"%d of %d locks have no TTL, and stay held if their holder dies: %s", len(left), n, names)
 }
 
-// examineMigration fails if a dry run finds anything to migrate. Other checks report a backend that cannot be read.
+// examineMigration fails if a dry run finds anything to migrate, and warns if it finds results without a backup. Other
+// checks report a backend that cannot be read.
 func examineMigration(ctx context.Context, g *cmdkit.Globals, l *checkup.List, t cmdkit.Target) {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	found := false
+	found, unsaved := false, 0
 	const dryRun = true
 	err := g.Migrate(ctx, t, dryRun, func(i migration.Item) {
-		if i.State != migration.Present {
+		if i.What == migration.Backup {
+			unsaved++
+		} else if i.State != migration.Present {
 			found = true
 			stop()
 		}
@@ -189,5 +192,9 @@ func examineMigration(ctx context.Context, g *cmdkit.Globals, l *checkup.List, t
 			"this backend has data in stored format 1, which this version does not read")
 	} else if errors.Is(err, backend.ErrOldDatabase) {
 		l.Fail("migration", "repair the file and run pawl migrate, or delete it", "%s", console.OneLine(err.Error()))
+	}
+	if unsaved > 0 {
+		l.Warn("backups", "run pawl migrate with the same backend and prefix",
+			"results without a backup: %d; if the server evicts one, its Once or its job can run again", unsaved)
 	}
 }

@@ -1,4 +1,4 @@
--- Backs up a result that find_result.lua has read.
+-- Backs up the result of a lock, unless it has a backup.
 -- KEYS 1 the lock; ARGV 1 when the result expires, 2 optionally the result, in case it has been evicted since
 -- Replies 1 if the name has a result with a backup, or if its time is over. Otherwise it replies 0.
 local backups, lock = import('backups'), KEYS[1]
@@ -13,5 +13,5 @@ end
 if left <= 0 then return 1 end
 if type(value) ~= 'string' then return 0 end
 
-backups.replace(lock, 'done', left, {'kind', 'once', 'done', value})
+if not import('evicted').isSaved(lock, value) then backups.replace(lock, 'done', left, {'kind', 'once', 'done', value}) end
 return 1

@@ -31,9 +31,14 @@ end
 -- adoptResult backs up a result that lacks a backup, since it was stored before the server needed any. A user who may
 -- only read can still read it.
 function evicted.adoptResult(lock, value, left)
+  if left <= 0 or evicted.isSaved(lock, value) then return end
+  pcall(backups.replace, lock, 'done', left, {'kind', 'once', 'done', value})
+end
+
+-- isSaved reports whether the backup of a lock has this result.
+function evicted.isSaved(lock, value)
   local record = backups.get(lock, 'done')
-  local saved = record and evicted.resultOf(record) == value
-  if left > 0 and not saved then pcall(backups.replace, lock, 'done', left, {'kind', 'once', 'done', value}) end
+  return record and evicted.resultOf(record) == value
 end
 
 function evicted.resultOf(record) return record[1] == 'done' and record[2] or record[4] end

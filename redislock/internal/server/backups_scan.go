@@ -1,0 +1,110 @@
+package server
+
+import (
+	"context"
+	"strings"
+
+	"github.com/pawl-lock/pawl/redislock/internal/wire"
+)
+
+// This file shows a driver the locks and the backups of each primary, so that it can add the backups that are missing.
+
+// Store is one primary.
+type Store struct {
+	server *Server
+	do     node
+}
+
+// Stores returns all primaries.
+func (s *Server) Stores(ctx context.Context) ([]Store, error) {
+	nodes, err := s.primaries(ctx)
+	var all []Store
+	for _, p := range nodes {
+		all = append(all, Store{s, p.do})
+	}
+	return all, err
+}
+
+// info returns nothing if the server refuses INFO.
+func (st Store) info() (map[string]string, error) {
+	info, err := st.do.info()
+	if isFinal(err) {
+		return nil, nil
+	}
+	return info, err
+}
+
+// NeedsBackups reports whether the primary evicts keys when it is full. If it hides its policy, the answer is whether
+// any process has begun to keep backups.
+func (st Store) NeedsBackups() (bool, error) {
+	info, err := st.info()
+	if evictionOf(info) == evictionUnknown {
+		return indexState(st.server.backupState.index.Load()) == indexFound, err
+	}
+	return evictionOf(info) != evictsNothing, err
+}
+
+// Room returns the memory that the primary has left. The keys of its backups, if they are known, improve the estimate.
+func (st Store) Room(backups []string) (Room, error) {
+	info, err := st.info()
+	if err != nil {
+		return Room{}, err
+	}
+	return st.server.room(st.do, info, backups), nil
+}
+
+// Contents is some keys of one primary.
+type Contents struct {
+	Locks, Backups []string
+
+	// Misplaced has the backups that are in the place for a cluster, although the server is none.
+	Misplaced []Misplaced
+}
+
+// Misplaced is a lock, and the index that lists its backup.
+type Misplaced struct{ Lock, Index string }
+
+// Scan calls f with each batch of the locks whose keys begin with prefix and end with "}", and of their backups, until f
+// returns an error. A key may be passed twice.
+func (st Store) Scan(ctx context.Context, prefix string, f func(Contents) error) error {
+	s := st.server
+	return st.do.scan(ctx, []string{"MATCH", "*" + globs.Replace(prefix) + "*"}, func(keys []string) error {
+		var c Contents
+		for _, key := range keys {
+			switch lock, place := s.lockOf(key); {
+			case !strings.HasPrefix(lock, prefix), !strings.HasSuffix(lock, "}"):
+			case place == nowhere:
+				c.Locks = append(c.Locks, key)
+			case place == indexPerSlot && s.backups().place == oneIndex:
+				c.Misplaced = append(c.Misplaced, Misplaced{lock, s.indexOf(place, lock)})
+			default:
+				c.Backups = append(c.Backups, key)
+			}
+		}
+		return f(c)
+	})
+}
+
+// WithoutBackup returns the locks that have a field which their backups lack. It takes one round trip, and leaves out
+// those that cannot be read.
+func (st Store) WithoutBackup(ctx context.Context, locks []string, field string) (found []string) {
+	if len(locks) == 0 {
+		return nil
+	}
+
+	s := st.server
+	var cmds []wire.Command
+	for _, lock := range locks {
+		for _, key := range []string{lock, s.indexOf(s.backups().place, lock) + ":" + lock} {
+			cmds = append(cmds, wire.Command{Name: "HEXISTS", Keys: []string{key}, Args: []string{field}})
+		}
+	}
+	results := s.readAtNode(ctx, cmds)
+
+	for i := 0; i+1 < len(results); i += 2 {
+		if lock, backup := results[i], results[i+1]; lock.Int() == 1 && backup.Err == nil && backup.Int() == 0 {
+			found = append(found, locks[i/2])
+		}
+	}
+	return found
+}
