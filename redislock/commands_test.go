@@ -112,7 +112,9 @@ func TestCommandsDoNotGrowWithTheQueue(t *testing.T) {
 				var rounds [5]int64
 				for i := range rounds {
 					w := newContender(t, d, c.last, name)
-					for _, n := range commandsOf(t, raw, func() { w.refused(); w.refused(); w.leave() }) {
+					counts := commandsOf(t, raw, func() { w.refused(); w.refused(); w.leave() })
+					delete(counts, "pexpire") // A TTL is extended only if the clock has advanced.
+					for _, n := range counts {
 						rounds[i] += n
 					}
 				}

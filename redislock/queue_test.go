@@ -147,6 +147,27 @@ func TestWaiterThatIsGoneFromTheMiddleOfAQueueDelaysNobody(t *testing.T) {
 	}
 }
 
+// In a cluster, a release reads on behind the first waiter that does not fit. Admitting one of those would cost it its
+// position when the grace period ends.
+func TestReleaseAdmitsNobodyBehindALargerRequest(t *testing.T) {
+	t.Parallel()
+	c := redistest.NewCluster(t, 1, false, 60_000)
+	d := locktest.Open(t, c.URL, nil)
+	holder := newContender(t, d, driver.Permits, "pool", permits(2, 2)).get()
+	var last *contender
+	for _, n := range []int{1, 2, 1} {
+		last = newContender(t, d, driver.Permits, "pool", permits(n, 2))
+		last.refused()
+	}
+
+	deadline := func() string { return c.Primaries[0].Do("ZSCORE", "pawl:{pool}:due", last.r.ID+"*1") }
+	before := deadline()
+	holder.release()
+	if after := deadline(); after != before {
+		t.Errorf("the deadline of the last waiter has changed from %s to %s", before, after)
+	}
+}
+
 // awaitMessages returns when d has received all that was published so far.
 func awaitMessages(t *testing.T, raw rueidis.Client, d *redislock.Driver) {
 	name := uuid.NewV4().String()

@@ -75,10 +75,10 @@ func liveHeap() int64 {
 }
 
 func TestScanKeepsNoResultsInTheClient(t *testing.T) {
-	for _, c := range []struct{ n, size int }{{3000, 40_000}, {100_000, 30}} {
+	for _, c := range []struct{ n, size int }{{3000, 40_000}, {30_000, 30}} {
 		t.Run(fmt.Sprint(c.n), func(t *testing.T) {
 			s := startMeasured(t)
-			storeEarlier(s, "a", c.n, c.size)
+			storeEarlier(s, strings.Repeat("long name ", 25), c.n, c.size)
 			limitMemory(s, "volatile-lru", 4<<30)
 
 			before, most := liveHeap(), int64(0)
