@@ -97,13 +97,13 @@ func (d *Driver) backUpWhereHarmless(ctx context.Context) (refusal error) {
 	if d.layout.redisson { // The clients of every Options.Prefix share the claim.
 		prefix = ownPrefix + "{"
 	}
-	stores, err := d.server.Stores(ctx)
+	primaries, err := d.server.Primaries(ctx)
 	if err != nil {
 		return err
 	}
 
-	for _, store := range stores {
-		switch err := d.backUpStore(ctx, store, prefix); err {
+	for _, primary := range primaries {
+		switch err := d.backUpPrimary(ctx, primary, prefix); err {
 		case nil:
 		case errNoRoom, errHiddenRoom:
 			refusal = err
@@ -114,14 +114,14 @@ func (d *Driver) backUpWhereHarmless(ctx context.Context) (refusal error) {
 	return refusal
 }
 
-func (d *Driver) backUpStore(ctx context.Context, store server.Store, prefix string) error {
-	room, err := store.Room(nil)
+func (d *Driver) backUpPrimary(ctx context.Context, primary server.Primary, prefix string) error {
+	room, err := primary.Room(nil)
 	if err != nil {
 		return err
 	}
 
 	missing := &missingBackups{}
-	err = store.Scan(ctx, prefix, func(c server.Contents) error {
+	err = primary.Scan(ctx, prefix, func(c server.Contents) error {
 		switch err := d.measure(ctx, c, missing); {
 		case err != nil, missing.size <= room.Spare():
 			return err
@@ -137,7 +137,7 @@ func (d *Driver) backUpStore(ctx context.Context, store server.Store, prefix str
 	case missing.count <= maxListed:
 		return d.backUp(ctx, missing.listed)
 	}
-	return store.Scan(ctx, prefix, func(c server.Contents) error { return d.backUp(ctx, c) })
+	return primary.Scan(ctx, prefix, func(c server.Contents) error { return d.backUp(ctx, c) })
 }
 
 // missingBackups is what a pass has found to do on one primary.

@@ -40,25 +40,25 @@ func (run *backupRun) preview(ctx context.Context) error {
 	if kept, err := run.server.KeepsBackups(ctx); !kept {
 		return err
 	}
-	stores, err := run.server.Stores(ctx)
+	primaries, err := run.server.Primaries(ctx)
 	if err != nil {
 		return err
 	}
 
-	for _, store := range stores {
-		if err := run.previewStore(ctx, store); err != nil {
+	for _, primary := range primaries {
+		if err := run.previewPrimary(ctx, primary); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (run *backupRun) previewStore(ctx context.Context, store server.Store) error {
-	if needed, err := store.NeedsBackups(); err != nil || !needed {
+func (run *backupRun) previewPrimary(ctx context.Context, primary server.Primary) error {
+	if needed, err := primary.NeedsBackups(); err != nil || !needed {
 		return err
 	}
-	return store.Scan(ctx, run.ownKeyPrefix(""), func(c server.Contents) error {
-		for _, lock := range store.WithoutBackup(ctx, c.Locks, "done") {
+	return primary.Scan(ctx, run.ownKeyPrefix(""), func(c server.Contents) error {
+		for _, lock := range primary.WithoutBackup(ctx, c.Locks, "done") {
 			run.reportOf(lock, migration.Copied)
 		}
 		return nil
@@ -73,14 +73,14 @@ func (run *backupRun) backUpAll(ctx context.Context) error {
 	if err := run.server.SweepAll(); err != nil {
 		return err
 	}
-	stores, err := run.server.Stores(ctx)
+	primaries, err := run.server.Primaries(ctx)
 	if err != nil {
 		return err
 	}
 
 	var all []unsavedResult
-	for _, store := range stores {
-		unsaved, err := run.prepare(ctx, store)
+	for _, primary := range primaries {
+		unsaved, err := run.prepare(ctx, primary)
 		if err != nil {
 			return err
 		}
@@ -92,9 +92,9 @@ func (run *backupRun) backUpAll(ctx context.Context) error {
 }
 
 // prepare moves the misplaced backups of a primary, and returns its results without a backup if it has room for them.
-func (run *backupRun) prepare(ctx context.Context, store server.Store) ([]unsavedResult, error) {
+func (run *backupRun) prepare(ctx context.Context, primary server.Primary) ([]unsavedResult, error) {
 	var locks, backups []string
-	err := store.Scan(ctx, run.ownKeyPrefix(""), func(c server.Contents) error {
+	err := primary.Scan(ctx, run.ownKeyPrefix(""), func(c server.Contents) error {
 		locks, backups = append(locks, c.Locks...), append(backups, c.Backups...)
 		return each(ctx, c.Misplaced, func(m server.Misplaced) error {
 			size, err := run.relocate(ctx, m, moveMisplaced)
@@ -113,7 +113,7 @@ func (run *backupRun) prepare(ctx context.Context, store server.Store) ([]unsave
 	if err != nil {
 		return nil, err
 	}
-	room, err := store.Room(backups)
+	room, err := primary.Room(backups)
 	if err != nil {
 		return nil, err
 	}

@@ -9,25 +9,25 @@ import (
 
 // This file shows a driver the locks and the backups of each primary, so that it can add the backups that are missing.
 
-// Store is one primary.
-type Store struct {
+// Primary is the only server, or one shard of a cluster.
+type Primary struct {
 	server *Server
 	do     node
 }
 
-// Stores returns all primaries.
-func (s *Server) Stores(ctx context.Context) ([]Store, error) {
+// Primaries returns all primaries.
+func (s *Server) Primaries(ctx context.Context) ([]Primary, error) {
 	nodes, err := s.primaries(ctx)
-	var all []Store
+	var all []Primary
 	for _, p := range nodes {
-		all = append(all, Store{s, p.do})
+		all = append(all, Primary{s, p.do})
 	}
 	return all, err
 }
 
 // info returns nothing if the server refuses INFO.
-func (st Store) info() (map[string]string, error) {
-	info, err := st.do.info()
+func (p Primary) info() (map[string]string, error) {
+	info, err := p.do.info()
 	if isFinal(err) {
 		return nil, nil
 	}
@@ -36,21 +36,21 @@ func (st Store) info() (map[string]string, error) {
 
 // NeedsBackups reports whether the primary evicts keys when it is full. If it hides its policy, the answer is whether
 // any process has begun to keep backups.
-func (st Store) NeedsBackups() (bool, error) {
-	info, err := st.info()
+func (p Primary) NeedsBackups() (bool, error) {
+	info, err := p.info()
 	if evictionOf(info) == evictionUnknown {
-		return indexState(st.server.backupState.index.Load()) == indexFound, err
+		return indexState(p.server.backupState.index.Load()) == indexFound, err
 	}
 	return evictionOf(info) != evictsNothing, err
 }
 
 // Room returns the memory that the primary has left. The keys of its backups, if they are known, improve the estimate.
-func (st Store) Room(backups []string) (Room, error) {
-	info, err := st.info()
+func (p Primary) Room(backups []string) (Room, error) {
+	info, err := p.info()
 	if err != nil {
 		return Room{}, err
 	}
-	return st.server.room(st.do, info, backups), nil
+	return p.server.room(p.do, info, backups), nil
 }
 
 // Contents is some keys of one primary.
@@ -66,9 +66,9 @@ type Misplaced struct{ Lock, Index string }
 
 // Scan calls f with each batch of the locks whose keys begin with prefix and end with "}", and of their backups, until f
 // returns an error. A key may be passed twice.
-func (st Store) Scan(ctx context.Context, prefix string, f func(Contents) error) error {
-	s := st.server
-	return st.do.scan(ctx, []string{"MATCH", "*" + globs.Replace(prefix) + "*"}, func(keys []string) error {
+func (p Primary) Scan(ctx context.Context, prefix string, f func(Contents) error) error {
+	s := p.server
+	return p.do.scan(ctx, []string{"MATCH", "*" + globs.Replace(prefix) + "*"}, func(keys []string) error {
 		var c Contents
 		for _, key := range keys {
 			switch lock, place := s.lockOf(key); {
@@ -87,12 +87,12 @@ func (st Store) Scan(ctx context.Context, prefix string, f func(Contents) error)
 
 // WithoutBackup returns the locks that have a field which their backups lack. It takes one round trip, and leaves out
 // those that cannot be read.
-func (st Store) WithoutBackup(ctx context.Context, locks []string, field string) (found []string) {
+func (p Primary) WithoutBackup(ctx context.Context, locks []string, field string) (found []string) {
 	if len(locks) == 0 {
 		return nil
 	}
 
-	s := st.server
+	s := p.server
 	var cmds []wire.Command
 	for _, lock := range locks {
 		for _, key := range []string{lock, s.indexOf(s.backups().place, lock) + ":" + lock} {
