@@ -59,7 +59,8 @@ type TickCounts struct {
 	// no more room. They cannot be rerun, and are counted until [Client.DismissTicks] is called for all ticks.
 	//
 	// The history has room for 100 outstanding ticks, and about 60 series of earlier ones. A series is any number of
-	// consecutive ticks with the same outcome and attempt. Ticks without a regular pattern take more room: about 600 fit.
+	// consecutive ticks with the same outcome and attempt, so ticks that fail and are skipped in turn need one each. Ticks
+	// without a regular pattern take more room: about 600 fit.
 	Dropped                   int
 	FirstDropped, LastDropped time.Time
 }

@@ -66,9 +66,9 @@ func (c *Client) RerunJob(ctx context.Context, name string, tick time.Time, atte
 // To repair all jobs with a prefix, call it for each of [Client.Jobs].
 //
 // One node in [Schedule.Run] starts a rerun with the same [Tick] within about 10 s, or else when no tick is due and the
-// job's mutex is free. A call of [Schedule.RunTick] for that tick starts it too. A request lapses if for 30 ticks no node
-// serves it or that of an earlier tick. If the failed run is [JobRun.Abandoned] or has died, it may still be executing, and
-// the rerun may overlap it.
+// job's mutex is free. A call of [Schedule.RunTick] for that tick starts it too. A request lapses if no node serves it for
+// 30 ticks, or up to a day later while nodes keep rerunning earlier ticks. If the failed run is [JobRun.Abandoned] or has
+// died, it may still be executing, and the rerun may overlap it.
 //
 // RerunTicks returns [ErrNotHeld] if the job has no history, [ErrInvalid] with the reason if the job is paused or Tick
 // cannot be rerun, and [errors.ErrUnsupported] on a backend without a history. ctx bounds the call, which can be repeated
@@ -86,8 +86,8 @@ func (c *Client) RerunTicks(ctx context.Context, name string, s TickSelection) (
 // also dismisses the ticks that [TickCounts.Dropped] counts.
 //
 // DismissTicks also works during a pause, and stops no run. It returns what [Client.RerunTicks] does, and fails likewise.
-// If a node has started a tick during the call, the result shows that run, and the tick is not dismissed. It may take 4 s
-// to learn that.
+// If a node has started a tick during the call, the result shows that run instead of a dismissal. It may take 4 s to
+// learn that.
 func (c *Client) DismissTicks(ctx context.Context, name string, s TickSelection) ([]JobRun, error) {
 	return c.changeTicks(ctx, name, scheduler.Dismiss, s)
 }

@@ -43,7 +43,9 @@ func (c *call) claimTick(ctx context.Context, claim *due.Claim) (*Turn, error) {
 		return err
 	})
 
-	if claim.Rerun > 0 {
+	done, _ := errors.AsType[*driver.DoneError](err)
+	onlySeemsSkipped := claim.Rerun == 1 && done != nil && history.SuccessMark.In(done.Value)
+	if claim.Rerun > 0 && !onlySeemsSkipped {
 		if err == nil { // A tick that no node has seen needs a record, or it could still be run beside its rerun.
 			err = lease.Release(marked(record, history.SkipMark))
 		}

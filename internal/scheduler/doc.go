@@ -11,7 +11,7 @@
 //	turn.go           stores the start of the run, calls the function, and ends the Turn
 //	turn_outcome.go   decides what the outcome of the run is
 //	turn_record.go    records the tick, so that no node runs it again
-//	recorder.go       writes the history
+//	recorder*.go      write the history
 //
 // runtick.go and try.go take the place of node.go for callers that have their own scheduler. The other node*.go have
 // what a node does at its start and between two ticks, and operator*.go has the actions of an operator. store.go reads

@@ -76,7 +76,7 @@ func (c *tickChange) checkClaims(ctx context.Context, ticks []history.Status) (o
 	for i, before := range ticks {
 		delete(c.started, before.Tick)
 		after := c.entries.History.Status(before.Tick, c.now)
-		isShown := after.Attempt > before.Attempt || after.Listed && before.Listed && after.Hold != before.Hold
+		isShown := after.Listed && after.Hold != before.Hold
 		if isShown || outcomes[i] == history.NotStarted {
 			continue
 		}

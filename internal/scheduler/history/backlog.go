@@ -1,6 +1,7 @@
 package history
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -28,9 +29,6 @@ func (b Backlog) size() (size int) {
 	}
 	return size
 }
-
-// IsTooLarge reports whether a writer must call MakeRoom.
-func (b Backlog) IsTooLarge() bool { return b.size() > maxBacklogSize }
 
 // find returns the state of tick, or nil.
 func (b Backlog) find(tick time.Time) *State {
@@ -77,36 +75,49 @@ func (h *History) leaveBacklog(tick time.Time) {
 	}
 }
 
-// KeepEarlierSkips adds the ticks to the backlog that the writer has just found to be skipped, and that have had no room in
-// the States. It leaves out those of a pause. A writer with SkipMissed does not call it.
-func (h *History) KeepEarlierSkips(p plan.Plan, pause *Pause) {
-	for _, skip := range h.earlierSkips {
-		found := seriesOf(p, skip, State{Tick: skip.First, Keep: h.Keep(p, skip.Last), Outcome: string(skip.Reason)})
-		rest := p.Next(found[len(found)-1].last()).UTC()
-		if !rest.IsZero() && !rest.After(skip.Last) && !(pause.WasActive(rest) && pause.WasActive(skip.Last)) {
-			h.Dropped.add(rest, skip.Last, plan.Count(p, rest, skip.Last))
-		}
-
-		found = slices.DeleteFunc(found.split(pause.bounds()...), func(s Series) bool { return pause.WasActive(s.Tick) })
-		h.Backlog = slices.Concat(h.Backlog, found)
-	}
-	slices.SortFunc(h.Backlog, func(a, b Series) int { return a.compare(b.Tick) })
-	h.earlierSkips = nil
+// TakeEarlierSkips returns the ticks that the writer has just found to be skipped, and that have had no room in the States.
+// Their number is not set. The history forgets them, unless the writer calls AddToBacklog or Drop.
+func (h *History) TakeEarlierSkips() (skips []Skip) {
+	skips, h.earlierSkips = h.earlierSkips, nil
+	return skips
 }
 
-// seriesOf returns the first skip.Ticks ticks of skip. Those are all, unless plan.Count has stopped at its limit.
-func seriesOf(p plan.Plan, skip Skip, first State) Backlog {
+// AddToBacklog adds the ticks of skip that no pause covers. Where plan.Count stops at its limit, it drops the rest.
+func (h *History) AddToBacklog(p plan.Plan, skip Skip, pause *Pause) {
+	if skip.First.IsZero() || skip.First.After(skip.Last) {
+		return
+	}
+	first := State{Tick: skip.First, Keep: h.Keep(p, skip.Last), Outcome: string(skip.Reason)}
+	found := seriesOf(p, first, plan.Count(p, skip.First, skip.Last))
+	if last := found[len(found)-1].last(); last.Before(skip.Last) && !(pause.WasActive(last) && pause.WasActive(skip.Last)) {
+		h.Drop(p, p.Next(last).UTC(), skip.Last)
+	}
+
+	found = slices.DeleteFunc(found.split(pause.bounds()...), func(s Series) bool { return pause.WasActive(s.Tick) })
+	h.Backlog = slices.Concat(h.Backlog, found)
+	slices.SortFunc(h.Backlog, func(a, b Series) int { return a.compare(b.Tick) })
+}
+
+// seriesOf returns n ticks of p that have the state first, beginning with its tick.
+func seriesOf(p plan.Plan, first State, n int) Backlog {
 	if period, ok := p.(plan.Every); ok {
-		return Backlog{{State: first, More: skip.Ticks - 1, Steps: []time.Duration{time.Duration(period)}}}
+		return Backlog{{State: first, More: n - 1, Steps: []time.Duration{time.Duration(period)}}}
 	}
 	all, state := Backlog{{State: first}}, first
-	for range skip.Ticks - 1 {
+	for range n - 1 {
 		state.Tick = p.Next(state.Tick).UTC()
 		if !all[len(all)-1].extend(state) {
 			all = append(all, Series{State: state})
 		}
 	}
 	return all
+}
+
+// Drop counts the ticks of p from first to last as dropped, if there are any.
+func (h *History) Drop(p plan.Plan, first, last time.Time) {
+	if !first.After(last) {
+		h.justDropped.add(Dropped{plan.Count(p, first, last), first, last})
+	}
 }
 
 // Dropped counts outstanding ticks that the history has had no room for.
@@ -116,47 +127,62 @@ type Dropped struct {
 	Last  time.Time `json:"last"`
 }
 
-func (d *Dropped) add(first, last time.Time, ticks int) {
-	if d.Ticks == 0 || first.Before(d.First) {
-		d.First = first
+func (d *Dropped) add(more Dropped) {
+	if more.Ticks == 0 {
+		return
 	}
-	if last.After(d.Last) {
-		d.Last = last
+	if d.Ticks == 0 || more.First.Before(d.First) {
+		d.First = more.First
 	}
-	d.Ticks += ticks
+	if more.Last.After(d.Last) {
+		d.Last = more.Last
+	}
+	d.Ticks += more.Ticks
 }
 
 // Dropped returns the dropped ticks, unless an operator has dismissed them.
 func (e *Entries) Dropped() Dropped {
 	dropped, dismissed := e.History.Dropped, e.Actions.Dropped
-	if dropped.Ticks == dismissed.Ticks && dropped.Last.Equal(dismissed.Last) {
+	if dropped == dismissed { // Stored times are in UTC, so they are comparable.
 		return Dropped{}
 	}
 	return dropped
 }
 
-// MakeRoom drops series until the backlog is within its limit: first those without an outstanding tick, and then the
-// oldest. It counts the outstanding ticks that it drops.
-func (e *Entries) MakeRoom(now time.Time) {
-	h, cuts := &e.History, e.cuts()
-	h.Dropped = e.Dropped()
-	outstanding := func(s Series) []Series {
-		return slices.DeleteFunc(s.split(cuts...), func(part Series) bool { return !e.Status(part.Tick, now).Outstanding })
-	}
+// NeedsRoom reports whether a writer must call MakeRoom.
+func (h *History) NeedsRoom() bool {
+	return h.Backlog.size() > maxBacklogSize || h.justDropped.Ticks > 0
+}
 
-	excess := h.Backlog.size() - maxBacklogSize
-	for _, dropsOutstanding := range []bool{false, true} {
-		var kept Backlog
-		for _, s := range h.Backlog {
-			if excess <= 0 || !dropsOutstanding && len(outstanding(s)) > 0 {
-				kept = append(kept, s)
-				continue
-			}
-			excess -= s.size()
-			for _, part := range outstanding(s) {
-				h.Dropped.add(part.Tick, part.last(), part.len())
+// MakeRoom drops series until the backlog is within its limit, and counts their outstanding ticks. It begins with the
+// series that have the fewest of those, and among them with the oldest. It keeps the latest, which may be about to grow.
+func (e *Entries) MakeRoom(now time.Time) {
+	h := &e.History
+	h.Dropped = e.Dropped()
+	h.Dropped.add(h.justDropped)
+	h.justDropped = Dropped{}
+
+	cuts := e.cuts(now)
+	losses := map[time.Time]Dropped{}
+	for _, s := range h.Backlog {
+		var loss Dropped
+		for _, part := range s.split(cuts...) {
+			if e.Status(part.Tick, now).Outstanding {
+				loss.add(Dropped{part.len(), part.Tick, part.last()})
 			}
 		}
-		h.Backlog = kept
+		losses[s.Tick] = loss
 	}
+
+	candidates := slices.Clone(h.Backlog[:max(len(h.Backlog)-1, 0)])
+	slices.SortStableFunc(candidates, func(a, b Series) int { return cmp.Compare(losses[a.Tick].Ticks, losses[b.Tick].Ticks) })
+	for excess := h.Backlog.size() - maxBacklogSize; excess > 0; candidates = candidates[1:] {
+		excess -= candidates[0].size()
+		h.Dropped.add(losses[candidates[0].Tick])
+		delete(losses, candidates[0].Tick)
+	}
+	h.Backlog = slices.DeleteFunc(h.Backlog, func(s Series) bool {
+		_, isKept := losses[s.Tick]
+		return !isKept
+	})
 }

@@ -58,7 +58,7 @@ func (e *Entries) Groups(now time.Time, alone ...time.Time) []Group {
 
 	var earlier Backlog
 	if len(e.History.Backlog) > 0 {
-		cuts := e.cuts()
+		cuts := e.cuts(now)
 		for _, tick := range slices.Concat(ticks, alone) {
 			cuts = append(cuts, tick, tick.Add(1))
 		}
@@ -76,9 +76,10 @@ func (e *Entries) Groups(now time.Time, alone ...time.Time) []Group {
 	return groups
 }
 
-// cuts returns the times at which an operator's action begins or ceases to apply.
-func (e *Entries) cuts() []time.Time {
-	cuts := e.Pause.bounds()
+// cuts returns the times at which the status of the ticks in a series can change: where an operator's action begins or
+// ceases to apply, and where ticks are not due yet.
+func (e *Entries) cuts(now time.Time) []time.Time {
+	cuts := append(e.Pause.bounds(), now.Add(1))
 	for _, r := range slices.Concat(e.Actions.Dismissed, e.Actions.Requested) {
 		cuts = append(cuts, r.Tick, r.end())
 	}
@@ -89,15 +90,26 @@ func (e *Entries) cuts() []time.Time {
 }
 
 // List returns the status of the ticks of groups, the oldest first. Of the groups with several ticks it takes only
-// MaxListed ticks, in the order of the groups.
+// MaxListed ticks. It prefers those with a request, which the nodes run next, and then the outstanding ones.
 func (e *Entries) List(groups []Group, now time.Time) []Status {
-	list, room := make([]Status, 0, len(groups)), MaxListed
+	list := make([]Status, 0, len(groups))
+	var requested, outstanding, others []Group
 	for _, g := range groups {
-		if g.Len() == 1 {
+		switch {
+		case g.Len() == 1:
 			list = append(list, g.Status)
-			continue
+		case g.IsRequested():
+			requested = append(requested, g)
+		case g.Outstanding:
+			outstanding = append(outstanding, g)
+		default:
+			others = append(others, g)
 		}
-		for i := 0; i < g.Len() && room > 0; i++ {
+	}
+
+	room := MaxListed
+	for _, g := range slices.Concat(requested, outstanding, others) {
+		for i := range min(g.Len(), room) {
 			list = append(list, e.Status(g.At(i), now))
 			room--
 		}
@@ -106,19 +118,7 @@ func (e *Entries) List(groups []Group, now time.Time) []Status {
 	return list
 }
 
-// Rerunnable lists the ticks that can be rerun, the oldest first. If it cannot list all, it prefers those with a request,
-// so that the nodes get to each, and then the outstanding ones.
+// Rerunnable is List for the ticks that can be rerun.
 func (e *Entries) Rerunnable(now time.Time) []Status {
-	rank := func(g *Group) int {
-		switch {
-		case g.IsRequested():
-			return 0
-		case g.Outstanding:
-			return 1
-		}
-		return 2
-	}
-	groups := slices.DeleteFunc(e.Groups(now), func(g Group) bool { return !g.Rerunnable })
-	slices.SortStableFunc(groups, func(a, b Group) int { return rank(&a) - rank(&b) })
-	return e.List(groups, now)
+	return e.List(slices.DeleteFunc(e.Groups(now), func(g Group) bool { return !g.Rerunnable }), now)
 }

@@ -79,7 +79,8 @@ type History struct {
 	Backlog    Backlog         `json:"backlog,omitempty"`
 	Dropped    Dropped         `json:"dropped,omitzero"`
 
-	earlierSkips []Skip // for KeepEarlierSkips
+	earlierSkips []Skip  // see TakeEarlierSkips
+	justDropped  Dropped // MakeRoom adds these to Dropped
 }
 
 // Run is one run of the job's function.

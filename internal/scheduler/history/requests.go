@@ -96,16 +96,16 @@ func (e *Entries) Status(tick, now time.Time) Status {
 	return s
 }
 
-// hasLapsed reports whether a request for s has waited too long for a node. The nodes serve the oldest tick first, so the
-// time that they spend on earlier ticks does not count: no rerun of s can have begun meanwhile.
+// MaxRequestExtension is how much longer a request can last while nodes rerun earlier ticks. The record of a run
+// that may have served it lasts that much longer too.
+const MaxRequestExtension = 24 * time.Hour
+
+// hasLapsed reports whether a request for s has waited too long. The nodes serve the oldest tick first, so a recent rerun of
+// an earlier tick shows that they are still going to reach s.
 func (h *History) hasLapsed(s Status, requested, now time.Time) bool {
-	isProgress := func(r *Run) bool {
-		return r != nil && r.Requested && r.Tick.Before(s.Tick) && now.Sub(r.Started) < s.keep
-	}
-	if now.Sub(requested) < s.keep || isProgress(h.Running) || isProgress(h.Last) {
-		return false
-	}
-	return !slices.ContainsFunc(h.Earlier, func(r Run) bool { return isProgress(&r) })
+	age := now.Sub(requested)
+	isProgress := func(r *Run) bool { return r.Requested && r.Tick.Before(s.Tick) && now.Sub(r.Started) < s.keep }
+	return age >= s.keep+MaxRequestExtension || age >= s.keep && h.firstRun(isProgress) == nil
 }
 
 // TicksToRead returns the ticks whose entries may have a request that the Actions do not show.
@@ -175,9 +175,6 @@ func (e *Entries) PruneActions(now time.Time) {
 	groups := e.Groups(now)
 	a.Dismissed = a.Dismissed.rebuilt(groups, func(s Status) bool { return s.Dismissed })
 	a.Requested = a.Requested.rebuilt(groups, func(s Status) bool { return s.IsRequested() })
-	if e.Dropped().Ticks > 0 || e.History.Dropped.Ticks == 0 {
-		a.Dropped = Dropped{}
-	}
 }
 
 // Refusal says why an action does not apply to a tick.

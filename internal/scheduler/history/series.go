@@ -41,12 +41,12 @@ func sum(steps []time.Duration) (total time.Duration) {
 
 // isValid reports whether the methods of s can be called. That is not so in a damaged history.
 func (s Series) isValid() bool {
-	isBad := func(step time.Duration) bool { return step <= 0 || step > maxSpan }
-	if s.More <= 0 || len(s.Steps) == 0 || slices.ContainsFunc(s.Steps, isBad) {
-		return s.More == 0
+	isBad := func(step time.Duration) bool { return step <= 0 }
+	if s.More < 0 || len(s.Steps) > maxSteps || slices.ContainsFunc(s.Steps, isBad) {
+		return false
 	}
 	cycle := sum(s.Steps)
-	return cycle > 0 && time.Duration(s.More/len(s.Steps)) <= maxSpan/cycle
+	return s.More == 0 || cycle > 0 && time.Duration(s.More/len(s.Steps)) <= maxSpan/cycle
 }
 
 // countBefore returns the number of ticks before t.

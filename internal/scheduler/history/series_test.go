@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 )
@@ -71,6 +72,7 @@ func TestSeriesWithoutAPatternEnds(t *testing.T) {
 		b = b.with(State{Tick: at(float64(i * i))})
 	}
 	want(t, "ticks of the first series", b[0].len(), maxSteps+1)
+	want(t, "an earlier tick is added", b[1].extend(State{Tick: at(0)}), false)
 	want(t, "series after a century", len(b[1:].with(State{Tick: at(1e6)})), 2)
 }
 
@@ -79,6 +81,7 @@ func TestHistoryWithAnImpossibleSeriesIsDamaged(t *testing.T) {
 		`"more":0`: true, `"more":5,"steps":[1,2]`: true,
 		`"more":1`: false, `"more":-1,"steps":[1]`: false, `"more":1,"steps":[0]`: false, `"more":1,"steps":[2,-1]`: false,
 		`"more":9000000000000000000,"steps":[2]`: false, `"more":1,"steps":[9000000000000000000]`: false,
+		`"more":1,"steps":[` + strings.Repeat("1,", maxSteps) + `1]`:                                         false,
 		`"more":1,"steps":[3000000000000000000,3000000000000000000,3000000000000000000,3000000000000000000]`: false,
 	} {
 		_, err := Decode(fmt.Appendf(nil, `%019d{"backlog":[{%s}]}`, 1, series))

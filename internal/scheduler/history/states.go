@@ -73,7 +73,9 @@ func (h *History) Remember(p plan.Plan, now time.Time) {
 		h.rememberSkips(p, now)
 	}
 
-	h.Backlog = slices.DeleteFunc(slices.Clone(h.Backlog), func(s Series) bool { return !h.keeps(s.State) })
+	h.Backlog = slices.DeleteFunc(h.Backlog.split(now.Add(plan.MaxClockSkew+1)), func(s Series) bool {
+		return !h.keeps(s.State) || isFarAhead(s.Tick, now)
+	})
 	for _, s := range h.States {
 		h.leaveBacklog(s.Tick)
 	}
@@ -152,10 +154,9 @@ func (h *History) trimStates() {
 
 // MayHaveDropped reports whether the state of tick may have made room for later ones.
 func (h *History) MayHaveDropped(tick time.Time) bool {
-	kept, others := h.splitStates()
+	_, others := h.splitStates()
 	isFull := len(others) >= RememberedTicks && (len(h.States) >= maxStates || len(others.evenSeries()) >= maxSeries)
-	return len(kept) >= maxStates && tick.Before(kept[0].Tick) || isFull && tick.Before(others[0].Tick) ||
-		!tick.After(h.Dropped.Last)
+	return isFull && tick.Before(others[0].Tick) || !tick.Before(h.Dropped.First) && !tick.After(h.Dropped.Last)
 }
 
 // NewSkips returns the states of the ticks that a writer has just found to be skipped, without knowing that anybody chose

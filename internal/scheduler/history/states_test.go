@@ -25,7 +25,7 @@ func TestFullHistoryKnowsWhichTicksItMayHaveDropped(t *testing.T) {
 		isFull    bool
 	}{
 		{"room for all", states(0, 99, Succeeded), 99, 0, false},
-		{"too many outstanding ticks", states(0, 110, Failed), 100, 10, true},
+		{"too many outstanding ticks", states(0, 110, Failed), 100, 10, false}, // The backlog has them.
 		{"too many others", states(0, 110, Succeeded), 100, 10, true},
 		{"too many series", states(0, 40, Succeeded, string(Paused)), maxSeries, 40 - maxSeries, true},
 		{"a few others among outstanding ticks", slices.Concat(states(0, 20, Succeeded), states(20, 90, Failed)), 110, 0, false},

@@ -112,17 +112,22 @@ func (h *History) lastAttempt(tick time.Time) (_ Run, listed bool) {
 
 // findRun returns the latest of the runs that h has in full for whose tick f is true, or nil.
 func (h *History) findRun(f func(tick time.Time) bool) *Run {
+	return h.firstRun(func(r *Run) bool { return f(r.Tick) })
+}
+
+// firstRun is findRun for any property of a run.
+func (h *History) firstRun(f func(*Run) bool) *Run {
 	for _, r := range [...]*Run{h.Running, h.Last} {
-		if r != nil && f(r.Tick) {
+		if r != nil && f(r) {
 			return r
 		}
 	}
 	for i := range h.Earlier {
-		if f(h.Earlier[i].Tick) {
+		if f(&h.Earlier[i]) {
 			return &h.Earlier[i]
 		}
 	}
-	if h.Success != nil && f(h.Success.Tick) {
+	if h.Success != nil && f(h.Success) {
 		return h.Success
 	}
 	return nil

@@ -290,7 +290,7 @@ func (h *History) addSkip(p plan.Plan, end time.Time, reason SkipReason) {
 	}
 	if skip.Ticks > len(ticks) {
 		before := plan.Last(p, ticks[len(ticks)-1].Add(-1)).UTC()
-		h.earlierSkips = append(h.earlierSkips, Skip{skip.First, before, plan.Count(p, skip.First, before), reason})
+		h.earlierSkips = append(h.earlierSkips, Skip{First: skip.First, Last: before, Reason: reason})
 	}
 
 	if len(h.Skips) > 0 && h.Skips[0].Reason == reason && p.Next(h.Skips[0].Last).Equal(skip.First) {

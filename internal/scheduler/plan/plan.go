@@ -131,6 +131,14 @@ func Count(p Plan, first, last time.Time) int {
 	return n
 }
 
+// After returns the first n ticks of p that are after t and not after limit.
+func After(p Plan, t, limit time.Time, n int) (ticks []time.Time) {
+	for next := p.Next(t); len(ticks) < n && next.After(t) && !next.After(limit); next = p.Next(t) {
+		ticks, t = append(ticks, next), next
+	}
+	return ticks
+}
+
 // ShortestGap returns the shortest of the given number of gaps between the ticks of p after from. It is the longest
 // duration if there are none.
 func ShortestGap(p Plan, from time.Time, gaps int) time.Duration {

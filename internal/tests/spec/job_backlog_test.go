@@ -107,6 +107,7 @@ func TestLongDowntimeIsCountedAndCostsNoRoom(t *testing.T) {
 		want(t, "the counts after those", f.job().Ticks, pawl.TickCounts{Outstanding: missed - 1, Requested: 1})
 		want(t, "the listed request", f.describe(f.job().OutstandingTicks()[100:101]), "9#0 skipped requested")
 		f.rerunAll()
+		want(t, "the first tick of a series has an entry", f.hasEntry("@job-request:job@2000-01-01T00:00:01Z"), false)
 		want(t, "the counts after a request", f.job().Ticks, pawl.TickCounts{Outstanding: missed - 1, Requested: missed - 1})
 		f.dismissAll()
 		want(t, "the counts after a dismissal", f.job().Ticks, pawl.TickCounts{})
@@ -253,6 +254,73 @@ func TestEarlierTickThatOnlySeemsSkippedIsNotRerun(t *testing.T) {
 	})
 }
 
+// The node cannot store the history for a while, although its runs succeed.
+func TestManyUnreportedSuccessesAreNotRerun(t *testing.T) {
+	for minutes, dropped := range map[int]int{25: 0, 85: 121} {
+		withFleet(t, func(t *testing.T, f *fleet) {
+			var r successes
+			p := plan.Every(10 * time.Second)
+			n := f.startOn(p, r.fn)
+			f.until("15s")
+			n.onHistory(func(context.Context) error { return pawl.ErrDenied })
+			f.until(fmt.Sprint(minutes, "m15s"))
+			n.history.Store(nil)
+			time.Sleep(10 * time.Second)
+			n.shutDown()
+			got := f.job().Ticks
+			want(t, "outstanding ticks", got.Outstanding, 0)
+			want(t, "dropped ticks", got.Dropped, dropped)
+		})
+	}
+}
+
+// The history loses a run of the last tick, while the node needs longer than a record usually lasts to reach that.
+func TestRecordOfARerunOutlastsItsRequest(t *testing.T) {
+	for _, kind := range []string{"skipped", "failed"} {
+		withFleet(t, func(t *testing.T, f *fleet) {
+			var r successes
+			p := plan.Every(time.Minute)
+			call := func(minute int, fn jobFunc) error {
+				return byRunTick(f.observer.ScheduleOn("job", p), f.minute(minute), func(ctx context.Context) error { return fn(ctx, nil) })
+			}
+			f.startOn(p, r.fn).shutDown()
+			f.until("98m")
+			if kind == "failed" {
+				wantIs(t, call(98, failJob), errNoPaper)
+			}
+			f.until("99m")
+			f.startOn(p, r.fn).shutDown()
+			f.rerunAll()
+			stale, err := f.backend.Result(t.Context(), "@job:job")
+			wantIs(t, err, nil)
+			wantIs(t, call(98, r.fn), nil)
+			wantIs(t, f.backend.PutResult(t.Context(), stale.Name, append([]byte("01"), stale.Value[2:]...), day), nil)
+
+			f.startOn(p, func(ctx context.Context, n *jobNode) error {
+				time.Sleep(40 * time.Second)
+				return r.fn(ctx, n)
+			})
+			f.until("330m50s")
+			f.wantEachOnce(&r, p, 1, 330)
+		})
+	}
+}
+
+func TestScatteredRerunsCostNoLongSeries(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		p := plan.Every(time.Minute)
+		f.startOn(p, succeed).shutDown()
+		f.until("5000m")
+		f.startOn(p, succeed)
+		for i := range 64 {
+			wantIs(t, f.observer.RerunJob(t.Context(), "job", f.minute(4000+3*i), 0), nil)
+		}
+		f.until("5001m30s")
+		want(t, "the counts", f.job().Ticks, pawl.TickCounts{Outstanding: 4999 - 64 - 4, Dropped: 4,
+			FirstDropped: f.minute(4001), LastDropped: f.minute(4005)})
+	})
+}
+
 func TestDroppedTicksAreCountedUntilTheyAreDismissed(t *testing.T) {
 	withFleet(t, func(t *testing.T, f *fleet) {
 		var mu sync.Mutex
@@ -265,7 +333,8 @@ func TestDroppedTicksAreCountedUntilTheyAreDismissed(t *testing.T) {
 		f.until("199m30s")
 		dropped := pawl.TickCounts{Dropped: 29, FirstDropped: f.minute(1), LastDropped: f.minute(29)}
 		counts := dropped
-		counts.Outstanding = 170
+		counts.Outstanding = 169
+		f.act(f.observer.DismissTicks, pawl.TickSelection{Tick: f.minute(199)})
 		want(t, "the counts", f.job().Ticks, counts)
 		wantText(t, f.rerunAt("29m", 1), "has had no room for it")
 
@@ -281,6 +350,14 @@ func TestDroppedTicksAreCountedUntilTheyAreDismissed(t *testing.T) {
 		f.dismissAll()
 		f.until("310m30s")
 		want(t, "the counts after the dismissal", f.job().Ticks, pawl.TickCounts{})
+
+		wantIs(t, f.rerunAt("199m", 1), nil) // No other dismissal keeps the actions then.
+		before, _ := f.backend.Result(t.Context(), "@job-rerun:job")
+		want(t, "the dismissal lasts for years", before.Remaining > 1000*day, true)
+		f.until("311m30s")
+		f.dismissAll()
+		after, _ := f.backend.Result(t.Context(), "@job-rerun:job")
+		want(t, "the actions after a needless dismissal", string(after.Value), string(before.Value))
 	})
 }
 

@@ -4,10 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/internal/scheduler/plan"
 )
 
 // These tests are about a dismissal that races with the start of a run.
@@ -134,13 +137,78 @@ func TestDismissalTakesAHeldRerunAsRunning(t *testing.T) {
 }
 
 func TestDismissalThatCannotCheckSaysSo(t *testing.T) {
-	withSite(t, func(s *site) {
-		wantIs(s, byRunTick(s.operator.Schedule("job", time.Hour), s.epoch, failWith(errNoPaper)), errNoPaper)
-		_, err := s.operator.RerunTicks(s.ctx, "job", pawl.TickSelection{All: true})
-		wantIs(s, err, nil)
-		s.servers[0].setFault("@rerun-2@", failWith(errors.New("connection reset")))
-		_, err = s.operator.DismissTicks(s.ctx, "job", pawl.TickSelection{All: true})
-		wantIs(s, err, pawl.ErrUnknown)
-		wantText(s, err, "a rerun may have started", "connection reset")
+	for _, c := range []struct {
+		name    string
+		request int32 // the one for that name that fails
+	}{{"@rerun-2@", 1}, {"@rerun-2@", 2}, {"@job:", 2}} {
+		withSite(t, func(s *site) {
+			wantIs(s, byRunTick(s.operator.Schedule("job", time.Hour), s.epoch, failWith(errNoPaper)), errNoPaper)
+			_, err := s.operator.RerunTicks(s.ctx, "job", pawl.TickSelection{All: true})
+			wantIs(s, err, nil)
+			var requests atomic.Int32
+			s.servers[0].setFault(c.name, func(context.Context) error {
+				if requests.Add(1) == c.request {
+					return errors.New("connection reset")
+				}
+				return nil
+			})
+			_, err = s.operator.DismissTicks(s.ctx, "job", pawl.TickSelection{All: true})
+			wantIs(s, err, pawl.ErrUnknown)
+			wantText(s, err, "a rerun may have started", "connection reset")
+		})
+	}
+}
+
+// More ticks than a result lists have had their reruns, and are outstanding again.
+func TestDismissalListsTheTickThatIsRunNext(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		p := plan.Every(time.Minute)
+		f.startOn(p, succeed).shutDown()
+		f.until("301m")
+		isReached := make(chan struct{})
+		n := f.startOn(p, func(ctx context.Context, n *jobNode) error {
+			if pawl.Tick(ctx).Equal(f.minute(120)) {
+				close(isReached)
+				time.Sleep(time.Second)
+			}
+			return errNoPaper
+		})
+		f.rerunAll()
+		<-isReached
+		n.shutDown()
+		ticks, err := f.observer.DismissTicks(t.Context(), "job", pawl.TickSelection{All: true})
+		wantIs(t, err, nil)
+		want(t, "it is listed", slices.ContainsFunc(ticks, func(r pawl.JobRun) bool { return r.Tick.Equal(f.minute(121)) }), true)
+	})
+}
+
+// The history has lost the run, as it does for an old tick after ten further runs.
+func TestDismissalTakesTheOutcomeOfARerunFromItsRecord(t *testing.T) {
+	for outcome, fn := range map[string]jobFunc{"succeeded": succeed, "failed": failJob} {
+		withFleet(t, func(t *testing.T, f *fleet) {
+			f.call(pawl.ScheduleOptions{}, 0, failJob)
+			f.rerunAll()
+			stale, err := f.backend.Result(t.Context(), "@job:job")
+			wantIs(t, err, nil)
+			f.call(pawl.ScheduleOptions{}, 0, fn)
+			wantIs(t, f.backend.PutResult(t.Context(), stale.Name, append([]byte("01"), stale.Value[2:]...), day), nil)
+			want(t, "the result", f.dismissAll(), "0#2 "+outcome)
+		})
+	}
+}
+
+func TestDismissalChecksOnlyTicksThatCanStart(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		f.startOn(nil, failJob)
+		f.until("2h1m")
+		operator, start := f.addIdle(), time.Now()
+		reads := func(hour int) int64 {
+			before := operator.reads.Load()
+			f.act(operator.locks.DismissTicks, pawl.TickSelection{Tick: f.at(hour)})
+			return operator.reads.Load() - before
+		}
+		reads(0)
+		want(t, "further reads for the latest tick, which a node may retry", -reads(1)+reads(2), int64(2))
+		want(t, "the time that they take", time.Since(start), time.Duration(0))
 	})
 }
