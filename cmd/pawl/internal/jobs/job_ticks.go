@@ -169,7 +169,7 @@ func (o *actionFlags) describeTicks(c *jobChange) (results []string) {
 	}
 	if !listsAll(c.job) {
 		if n := count(o.furtherTicks(c)); n > 0 {
-			results = append(results, fmt.Sprintf("likewise for up to %d more ticks, which are not listed", n))
+			results = append(results, fmt.Sprintf("the action also covers up to %d outstanding ticks that are not listed", n))
 		}
 	}
 

@@ -72,6 +72,9 @@ func (o *actionFlags) awaitReruns(ctx context.Context, out io.Writer, g *cmdkit.
 			w.count(c.job.Name, refusedTick(c.err).Tick, refusalText(c.err))
 			total++
 		}
+		if !c.applied && o.all {
+			w.noteDropped(c.job)
+		}
 	}
 	if total == 0 && !slices.ContainsFunc(changes, func(c jobChange) bool { return o.all && c.job.Ticks.Dropped > 0 }) {
 		return nil
@@ -110,12 +113,13 @@ func (o *actionFlags) awaitReruns(ctx context.Context, out io.Writer, g *cmdkit.
 func (w *rerunWait) pollAll(ctx context.Context, g *cmdkit.Globals, pending []*waitedJob) error {
 	var failingSince time.Time
 	for {
+		before := w.ended()
 		err := forEachJob(ctx, g, len(pending), func(ctx context.Context, i int) error { return w.poll(ctx, pending[i]) })
 		pending = slices.DeleteFunc(pending, func(j *waitedJob) bool { return j.isDone })
 		switch {
 		case len(pending) == 0:
 			return nil
-		case err == nil:
+		case err == nil, w.ended() > before: // A poll of a distant backend may time out after some of its checks.
 			failingSince = time.Time{}
 		case driverkit.Permanent(err), !failingSince.IsZero() && time.Since(failingSince) >= maxPollOutage:
 			return err
@@ -167,12 +171,26 @@ func (w *rerunWait) poll(ctx context.Context, waited *waitedJob) error {
 	mayHaveMore := len(ticks) >= maxPolledTicks
 	waited.isBehind = mayHaveMore && len(ticks)-len(waited.ticks) >= history.MaxListed
 	waited.isDone = !mayHaveMore && len(waited.ticks) == 0
-	if waited.isDone && waited.isAll && j.Ticks.Dropped > 0 {
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		w.dropped = append(w.dropped, []string{console.Field(j.Name), plan.Local(j.Ticks.FirstDropped), droppedText(&j)})
+	if waited.isDone && waited.isAll {
+		w.noteDropped(&j)
 	}
 	return cmp.Or(errs...)
+}
+
+// noteDropped notes the dropped ticks of j, if it has any.
+func (w *rerunWait) noteDropped(j *watch.Job) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if j.Ticks.Dropped > 0 {
+		w.dropped = append(w.dropped, []string{console.Field(j.Name), plan.Local(j.Ticks.FirstDropped), droppedText(j)})
+	}
+}
+
+// ended returns how many reruns have ended so far.
+func (w *rerunWait) ended() int {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.succeeded + len(w.failures)
 }
 
 func (w *rerunWait) count(job string, tick time.Time, failure string) {

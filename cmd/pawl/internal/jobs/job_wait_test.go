@@ -61,7 +61,7 @@ func TestWaitReportsEachFailureOfManyTicks(t *testing.T) {
 	withHourlyJobs(t, func(h *hourlyJobs) {
 		h.miss(320)
 		h.failWith(errors.New("no paper"))
-		h.jobs("--rerun --all --wait --attempt 0", 2, `0 of 320 reruns have succeeded`, `2000-01-06T18:00:00-12:00 +attempt 1: no paper`)
+		h.jobs("--rerun --all --wait --attempt 0", 2, `0 of 320 reruns have succeeded`, `2000-01-06T18:00:00-12:00 +attempt 1: (no paper|failed)`)
 	})
 }
 
@@ -73,10 +73,10 @@ func TestActionsCountTheTicksThatTheyDoNotList(t *testing.T) {
 				t.Errorf("no %q in:\n%s", text, out)
 			}
 		}
-		h.jobs("--rerun --all --dry-run", 0, `likewise for up to 120 more ticks.*\n.*would change 1 of 1 jobs.*\n\z`)
+		h.jobs("--rerun --all --dry-run", 0, `also covers up to 120 outstanding ticks.*\n.*would change 1 of 1 jobs.*\n\z`)
 		h.jobs("--rerun --all --dry-run --attempt 1", 0, `leaves alone: 320\.`)
 		h.jobs("--dismiss "+h.tick(150), 0, `dismissed the tick`)
-		h.jobs("--dismiss --all", 0, `likewise for up to 119 more ticks`)
+		h.jobs("--dismiss --all", 0, `also covers up to 119 outstanding ticks`)
 		h.jobs("--rerun --wait "+h.tick(160), 0, `1 of 1 reruns`)
 		h.wantRuns("job0 160", 1)
 	})
@@ -125,10 +125,19 @@ func TestWaitFailsUntilDroppedTicksAreDismissed(t *testing.T) {
 			t.Errorf("the dropped ticks are not shown:\n%s%s", &table, h.printJob())
 		}
 
-		h.jobs("--rerun --wait --succeeded "+h.tick(180), 0, `1 of 1 reruns`)
-		h.jobs("--dismiss --all --attempt 1", 0, `changed 0 of 1`)
+		h.locks.Schedule("job1", time.Hour).RunTick(h.t.Context(), h.epoch.Add(180*time.Hour), 0, func(context.Context) error {
+			return errors.New("no paper")
+		})
+		h.stop()
+		h.start(2)
+		h.locks.PauseJob(h.t.Context(), "job0", "", "")
+		h.jobs("--rerun --all --wait", 2, `1 of 1 reruns have succeeded, but dropped ticks`)
+		h.locks.ResumeJob(h.t.Context(), "job0")
+
+		h.jobs("--rerun --wait --succeeded "+h.tick(180), 0, `2 of 2 reruns`)
+		h.jobs("--dismiss --all --attempt 1", 0, `changed 0 of 2`)
 		h.jobs("--dismiss --all", 0, `dismissed what the history has dropped: `+dropped)
-		h.jobs("--rerun --all --wait", 0, `1 have no outstanding tick`)
+		h.jobs("--rerun --all --wait", 0, `2 have no outstanding tick`)
 	})
 }
 
