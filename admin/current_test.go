@@ -199,7 +199,7 @@ func TestDurationsAreRoundedToTheNearest(t *testing.T) {
 }
 
 // Otherwise a backend that fails one poll a minute would never let an alert fire.
-func TestOnlyAnOutageOutdatesLocksAndJobs(t *testing.T) {
+func TestOnlyAnOutageOutdatesTheMetrics(t *testing.T) {
 	gauges := []string{`pawl_store_locks{store="main"} 150`, `pawl_store_listed{store="main"} 1`,
 		`pawl_job_paused{store="main",name="report"} 1`}
 	for failure, isOutage := range map[time.Duration]bool{time.Second: false, 6 * time.Second: true} {
@@ -227,6 +227,33 @@ func TestOnlyAnOutageOutdatesLocksAndJobs(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestShortFailureOutdatesLocksAndJobsUntilTheyAreRead(t *testing.T) {
+	inShop(t, func(s *shop) {
+		for i := range 250 { // three polls read them
+			s.lock(fmt.Sprint("order:", i))
+		}
+		for i := range 25 { // likewise
+			if err := s.locks.PauseJob(s.t.Context(), fmt.Sprint("report:", i), "ann", "upgrade"); err != nil {
+				s.t.Fatal(err)
+			}
+		}
+		d := &crowded{Driver: s.backend.Share(), takes: 10 * time.Second}
+		s.reopen(d)
+		time.Sleep(90500 * time.Millisecond) // The second listing has ended.
+		s.wants("/", "main 250 held")
+
+		d.Break(errors.New("connection refused"))
+		time.Sleep(time.Second)
+		d.Break(nil)
+		time.Sleep(time.Second)
+		s.wants("/?jobs=all", "main at least 100 held", "not known")
+
+		time.Sleep(3 * time.Second) // No listing has begun.
+		s.wants("/?jobs=all", "main at least 250 held")
+		s.lacks("/?jobs=all", "not known", "unknown since")
+	})
 }
 
 // lateStock is lateInspect for the lock "stock" alone.

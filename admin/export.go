@@ -134,7 +134,7 @@ func escapeUnprintable(data []byte) (out []byte) {
 // metrics serves, in Prometheus's text format, what only the backends know. Each process reports its own locks through
 // package pawlotel.
 func (p *Page) metrics(w http.ResponseWriter) {
-	v := p.board.Peek()
+	v := p.board.ViewForAlerts()
 	type sums struct{ waiting, stuck, late, first float64 }
 	all := map[*watch.Backend]*sums{}
 	for _, s := range v.Backends {

@@ -70,7 +70,7 @@ func TestHungJobWithoutHistoryIsStuck(t *testing.T) {
 		s.locks["report"] = &Lock{Backend: s, Name: "report", Kind: "exclusive", Moved: began, Seen: now}
 		s.locks[tick] = &Lock{Backend: s, Name: tick, Kind: "once", Moved: began, Seen: now, Waiters: 2, Queued: began}
 		board := &Board{Backends: []*Backend{s}}
-		if got := board.snapshot(now).Stuck; got != c.stuck {
+		if got := board.snapshot(now, (*Backend).stateAt).Stuck; got != c.stuck {
 			t.Errorf("after %v with %d histories, %d locks are stuck, want %d", c.running, len(c.jobs), got, c.stuck)
 		}
 	}

@@ -38,7 +38,7 @@ func (s *Backend) listJobs(ctx context.Context) (n int, err error) {
 		unread = nil
 	}
 	s.mu.Lock()
-	s.state.Jobs = listingOf(began, unread)
+	s.state.Jobs = s.listingOf(began, unread)
 	known, polled := slices.Collect(maps.Keys(s.jobs)), maps.Clone(s.wantedJobs)
 	s.mu.Unlock()
 	for _, name := range known {
@@ -58,19 +58,31 @@ func (s *Backend) listJobs(ctx context.Context) (n int, err error) {
 // pollJobs reads the jobs that users are viewing.
 func (s *Backend) pollJobs(ctx context.Context) {
 	for task.Sleep(ctx, pollInterval) {
-		s.mu.Lock()
-		maps.DeleteFunc(s.wantedJobs, func(_ string, w interest) bool { return time.Since(w.at) > 3*pollInterval })
-		var names []string
-		for name, w := range s.wantedJobs {
-			if _, hasHistory := s.jobs[name]; hasHistory || time.Since(w.read.At) >= absentJobInterval {
-				names = append(names, name)
-			}
-		}
-		s.mu.Unlock()
-		for _, name := range names {
+		for _, name := range s.selectJobs() {
 			s.ReadJob(ctx, name)
 		}
 	}
+}
+
+// selectJobs picks the jobs for one poll: those that are viewed, then some that a short failure has outdated. A listing
+// follows an outage within seconds, but may follow a short failure only after a minute.
+func (s *Backend) selectJobs() (names []string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	maps.DeleteFunc(s.wantedJobs, func(_ string, w interest) bool { return time.Since(w.at) > 3*pollInterval })
+	for name, w := range s.wantedJobs {
+		if _, hasHistory := s.jobs[name]; hasHistory || time.Since(w.read.At) >= absentJobInterval {
+			names = append(names, name)
+		}
+	}
+
+	for name, j := range s.jobs {
+		isOutdated := !s.state.Current(j.Reading()) && s.state.forAlerts().Current(j.Reading())
+		if isOutdated && len(names) < maxWantedJobs && !slices.Contains(names, name) {
+			names = append(names, name)
+		}
+	}
+	return names
 }
 
 // ReadJob updates one job from the backend.
@@ -92,9 +104,9 @@ func (s *Backend) ReadJob(ctx context.Context, name string) error {
 func (s *Backend) recordUnreadJob(name string, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	recordUnread(s.wantedJobs, name, err)
+	s.recordUnread(s.wantedJobs, name, err)
 	if j, ok := s.jobs[name]; ok {
-		j.unread = causeOf(err)
+		j.unread = s.causeOf(err)
 		s.jobs[name] = j
 	}
 }
@@ -121,7 +133,7 @@ func (s *Backend) recordJob(history pawl.Job, read time.Time) {
 // whenNoticed returns Job.noticed for a history that has just been read. The caller holds s.mu.
 func (s *Backend) whenNoticed(history pawl.Job, read time.Time) time.Time {
 	switch old, isKnown := s.jobs[history.Name]; {
-	case !isKnown && !s.state.Current(s.state.Jobs), history.Last == nil:
+	case !isKnown && !s.state.forAlerts().Current(s.state.Jobs), history.Last == nil:
 		return time.Time{}
 	case old.Last != nil && old.Last.Started.Equal(history.Last.Started):
 		return old.noticed

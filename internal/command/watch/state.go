@@ -3,7 +3,7 @@ package watch
 // This file decides what is current. The pages, pawl top, the JSON and the metrics all follow it.
 //
 // One rule applies to a lock, to a job, and to a listing, without which nothing can be said about all of them: see
-// State.Current. So after an outage, each is unknown until it is read again.
+// State.Current. So after a failure, each is unknown until it is read again: a server can restart empty within a second.
 
 import (
 	"cmp"
@@ -35,10 +35,16 @@ type State struct {
 func (st State) Available() bool { return st.Err == nil && !st.LastSuccess.IsZero() }
 
 // Current reports whether r may be shown as the present state: the backend responds, the latest attempt to read has
-// succeeded, and there was no outage since. A shorter failure outdates nothing. Listings may be minutes apart, so one
-// failed poll a minute would otherwise keep the alerts from firing.
+// succeeded, and no poll has failed since.
 func (st State) Current(r Reading) bool {
-	return st.Err == nil && r.Err == nil && r.At.After(st.outage)
+	return st.Err == nil && r.Err == nil && r.At.After(st.failed)
+}
+
+// forAlerts returns st without the failures that were shorter than an outage. Listings may be minutes apart, so one
+// failed poll a minute would otherwise keep the alerts from firing.
+func (st State) forAlerts() State {
+	st.failed = st.outage
+	return st
 }
 
 // Reading returns how recent l is. A failure to read a known lock is one of its backend.
@@ -148,7 +154,7 @@ func (s *Backend) recordResult(err error) {
 	s.state = s.stateAt(now)
 	st := &s.state
 	if err != nil {
-		st.Err, st.failed = causeOf(err), now
+		st.Err, st.failed = s.causeOf(err), now
 		if now.Sub(st.LastSuccess) >= pollTimeout {
 			st.outage = now
 		}
@@ -164,12 +170,12 @@ func (s *Backend) recordResult(err error) {
 }
 
 // listingOf returns the reading of a listing that has ended with err, which may be nil.
-func listingOf(began time.Time, err error) Reading {
+func (s *Backend) listingOf(began time.Time, err error) Reading {
 	switch {
 	case err == nil:
 		return Reading{At: began}
 	case errors.Is(err, driverkit.ErrIncomplete) && driverkit.IsAboutOneEntry(err): // It has all other entries.
-		return Reading{At: began, Err: causeOf(err)}
+		return Reading{At: began, Err: s.causeOf(err)}
 	}
-	return Reading{Err: causeOf(err)}
+	return Reading{Err: s.causeOf(err)}
 }

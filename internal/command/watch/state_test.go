@@ -11,18 +11,21 @@ import (
 )
 
 // Otherwise a backend that fails one poll a minute would never let an alert fire.
-func TestOnlyAnOutageOutdatesAReading(t *testing.T) {
+func TestOnlyAnOutageOutdatesAReadingForAlerts(t *testing.T) {
 	for failing, current := range map[time.Duration]bool{time.Second: true, pollTimeout: false} {
 		synctest.Test(t, func(t *testing.T) {
 			s, read := &Backend{}, Reading{At: time.Now()}
 			s.recordResult(nil)
 			time.Sleep(failing)
 			s.recordResult(pawl.ErrUnavailable)
-			if s.State().Current(read) {
+			if s.State().forAlerts().Current(read) {
 				t.Error("a reading is current while the backend fails")
 			}
 			s.recordResult(nil)
-			if got := s.State().Current(read); got != current {
+			if s.State().Current(read) {
+				t.Errorf("after a failure of %v, the reading is current for a user", failing)
+			}
+			if got := s.State().forAlerts().Current(read); got != current {
 				t.Errorf("after a failure of %v, the reading is current: %v", failing, got)
 			}
 		})
@@ -31,7 +34,8 @@ func TestOnlyAnOutageOutdatesAReading(t *testing.T) {
 
 func TestIncompleteListingStaysSoThroughAShortFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &Backend{state: State{Locks: listingOf(time.Now(), driverkit.Incomplete(pawl.ErrDenied))}}
+		s := &Backend{}
+		s.state.Locks = s.listingOf(time.Now(), driverkit.Incomplete(pawl.ErrDenied))
 		for _, result := range []error{nil, pawl.ErrUnavailable, nil} {
 			s.recordResult(result)
 		}

@@ -30,8 +30,8 @@ type Board struct {
 	end func()
 	wg  sync.WaitGroup
 
-	mu   sync.Mutex
-	view *View
+	mu                  sync.Mutex
+	view, viewForAlerts *View
 }
 
 // New starts watching. The clients remain the caller's, and must be closed after the Board.
@@ -87,9 +87,9 @@ type interest struct {
 }
 
 // recordUnread records a failure to read a name, if that is being viewed.
-func recordUnread(wanted map[string]interest, name string, err error) {
+func (s *Backend) recordUnread(wanted map[string]interest, name string, err error) {
 	if w, ok := wanted[name]; ok {
-		w.read.Err = causeOf(err)
+		w.read.Err = s.causeOf(err)
 		wanted[name] = w
 	}
 }
@@ -161,7 +161,7 @@ func (s *Backend) poll(ctx context.Context, known, others []string) {
 			if err := s.ReadLock(ctx, name); err != nil {
 				s.mu.Lock()
 				defer s.mu.Unlock()
-				recordUnread(s.wanted, name, err)
+				s.recordUnread(s.wanted, name, err)
 			}
 		})
 	}
@@ -220,7 +220,7 @@ func (s *Backend) list(ctx context.Context) (n int, err error) {
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.state.Locks = listingOf(began, err)
+	s.state.Locks = s.listingOf(began, err)
 	if s.state.Locks.At.IsZero() {
 		return 0, err
 	}

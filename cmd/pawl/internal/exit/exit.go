@@ -70,6 +70,6 @@ func FromBackend(source string, err error) *Failure {
 	if missing, ok := errors.AsType[*backend.MissingTableError](err); ok {
 		f.Hint = "pawl does not create the tables of a layout. These statements do:\n" + missing.Statements
 	}
-	f.Text = source + ": " + text
+	f.Text = source + ": " + strings.TrimPrefix(text, source+": ") // A backend without a name is called by its URL.
 	return f
 }
