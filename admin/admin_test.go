@@ -13,6 +13,7 @@ import (
 	"net/http/httptest"
 	"net/url"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -29,6 +30,7 @@ type shop struct {
 	locks   *pawl.Client    // takes them
 	page    *Page
 	log     bytes.Buffer
+	cookie  atomic.Pointer[http.Cookie] // the latest that the page has set
 }
 
 func inShop(t *testing.T, f func(*shop)) {
@@ -55,11 +57,17 @@ func (s *shop) request(method, target string, change func(*http.Request)) *httpt
 	synctest.Wait()
 	r := httptest.NewRequest(method, target, nil)
 	r.Host = "localhost:7295"
+	if c := s.cookie.Load(); c != nil {
+		r.AddCookie(c)
+	}
 	if change != nil {
 		change(r)
 	}
 	w := httptest.NewRecorder()
 	s.page.ServeHTTP(w, r)
+	for _, c := range w.Result().Cookies() {
+		s.cookie.Store(c)
+	}
 	return w
 }
 

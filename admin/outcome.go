@@ -1,8 +1,12 @@
 package admin
 
 import (
+	"crypto/sha256"
+	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
+	"strings"
 
 	g "maragu.dev/gomponents"
 
@@ -10,7 +14,9 @@ import (
 )
 
 // An action ends with a redirect, and the page that follows says what it did. The outcome is passed in the URL, because
-// another replica may serve that page. These are the outcomes of a force-release. That of a job's action is its name.
+// another replica may serve that page. Anybody can write a URL, so a cookie confirms that this browser was sent there.
+//
+// These are the outcomes of a force-release. That of a job's action is its name.
 const (
 	outcomeReleased = "released"
 	outcomeEnded    = "ended"
@@ -46,8 +52,25 @@ func redirect(w http.ResponseWriter, page string) {
 	w.WriteHeader(http.StatusSeeOther)
 }
 
+const outcomeCookie = "pawl-outcome"
+
 // showOutcome is redirect with an outcome. The script removes that from the address, with all that follows it.
-func showOutcome(w http.ResponseWriter, page, outcome string) { redirect(w, page+"&outcome="+outcome) }
+func showOutcome(w http.ResponseWriter, page, outcome string) {
+	page += "&outcome=" + outcome
+	_, query, _ := strings.Cut(page, "?")
+	q, _ := url.ParseQuery(query) // It is made of escaped values.
+	// Without a Path, the cookie is for the directory that the browser sees, whatever prefix a proxy strips.
+	http.SetCookie(w, &http.Cookie{Name: outcomeCookie, Value: digest(q), MaxAge: 60, HttpOnly: true, SameSite: http.SameSiteLaxMode})
+	redirect(w, page)
+}
+
+// followsAction reports whether showOutcome has recently sent the browser to the address of r.
+func followsAction(r *http.Request) bool {
+	want := digest(r.URL.Query())
+	return slices.ContainsFunc(r.CookiesNamed(outcomeCookie), func(c *http.Cookie) bool { return c.Value == want })
+}
+
+func digest(q url.Values) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(q.Encode()))) }
 
 // outcomeOfAction returns the outcome of the job's action, with its subject if that is a tick.
 func (s *pageData) outcomeOfAction() string {

@@ -221,6 +221,9 @@ func (p *Page) page(w http.ResponseWriter, r *http.Request, kind pageKind) {
 	if s.refuseUnknown(w) {
 		return
 	}
+	if !followsAction(r) {
+		s.Query.Del("outcome")
+	}
 	s.write(w, http.StatusOK)
 }
 

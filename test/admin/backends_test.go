@@ -10,6 +10,7 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
+	"net/http/cookiejar"
 	"net/url"
 	"os"
 	"regexp"
@@ -184,7 +185,8 @@ func (u user) dialog(path, action string) string {
 // submit sends the form of a dialog, and wants a text on the page that follows.
 func (u user) submit(dialog string, form url.Values, text string) {
 	u.t.Helper()
-	r, err := http.PostForm(u.url+u.find(dialog, `method="post" action="([^"]+)"`), form)
+	jar, _ := cookiejar.New(nil) // It cannot fail.
+	r, err := (&http.Client{Jar: jar}).PostForm(u.url+u.find(dialog, `method="post" action="([^"]+)"`), form)
 	if err != nil {
 		u.t.Fatal(err)
 	}
