@@ -19,14 +19,19 @@ function showLost(words = 'No connection since ', title = 'No connection') {
   guardDialog()
 }
 
-// explainLoss tells a refused login from a lost connection. A stream does not report its status, so this repeats its request.
+// explainLoss tells a refusal from a lost connection. A stream does not report its status, so this repeats its request.
 async function explainLoss() {
   const url = new URL(document.documentElement.dataset.live, location.origin + location.pathname) // without a password
   const request = { headers: { Accept: 'text/event-stream' }, signal: AbortSignal.timeout(longestSilence) }
   const response = await fetch(url, request).catch(() => null)
-  response?.body?.cancel()
+  const hasReason = response?.ok === false && response.headers.get('Content-Type')?.startsWith('text/plain')
+  const reason = hasReason ? (await response.text().catch(() => '')).trim().slice(0, 300) : ''
+  if (!hasReason) response?.body?.cancel()
   if (!lost()) return
+
+  const advice = response?.status === 404 ? ' The link “pawl” leads to all backends.' : ''
   if ([401, 403].includes(response?.status)) showLost('Your login is no longer valid. Reload to log in. Last update: ', 'Login not valid')
+  else if (reason) showLost(`The server responds: ${reason.replace(/\.?$/, '.')}${advice} Last update: `, 'No updates')
   else showLost()
 }
 

@@ -33,7 +33,7 @@ type eyes struct {
 	t      *testing.T
 	url    string               // of the page
 	reader *metric.ManualReader // of the program's own metrics
-	top    screen
+	top    *screen
 }
 
 // screen is what pawl top writes.
@@ -119,6 +119,27 @@ func buildCommand(t *testing.T) string {
 	return command
 }
 
+// start runs a program until the test ends.
+func start(t *testing.T, cmd *exec.Cmd) *os.Process {
+	testkit.DieWithParent(cmd)
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { cmd.Process.Kill(); cmd.Wait() })
+	return cmd.Process
+}
+
+// startTop runs pawl top on a terminal.
+func startTop(t *testing.T, command, backend string) *screen {
+	top, out := exec.Command("script", "-qfc", "stty cols 200 rows 50; exec "+command+" top "+backend, "/dev/null"), &screen{}
+	top.Stdout = out
+	if _, err := top.StdinPipe(); err != nil { // which ends with its input
+		t.Fatal(err)
+	}
+	start(t, top)
+	return out
+}
+
 // TestAllAgree has a program under load, and all that shows its locks: the page, its data and metrics, pawl top, and
 // the program's own metrics.
 func TestAllAgree(t *testing.T) {
@@ -144,21 +165,7 @@ func TestAllAgree(t *testing.T) {
 	e.url = srv.URL + "/"
 
 	command := buildCommand(t)
-	start := func(cmd *exec.Cmd) *os.Process {
-		testkit.DieWithParent(cmd)
-		if err := cmd.Start(); err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { cmd.Process.Kill(); cmd.Wait() })
-		return cmd.Process
-	}
-	onTerminal := "stty cols 200 rows 50; exec " + command + " top main=" + s.URL
-	top := exec.Command("script", "-qfc", onTerminal, "/dev/null")
-	top.Stdout = &e.top
-	if _, err := top.StdinPipe(); err != nil { // which ends with its input
-		t.Fatal(err)
-	}
-	start(top)
+	e.top = startTop(t, command, "main="+s.URL)
 
 	var load sync.WaitGroup
 	var calm atomic.Bool
@@ -200,7 +207,7 @@ func TestAllAgree(t *testing.T) {
 		"the program's own": func() bool { return e.sum("pawl.lock.waiting") >= 50 },
 	})
 
-	frozen := start(exec.Command(command, "run", "--backend", s.URL, "--ttl", "21s", "frozen", "--", "sleep", "300"))
+	frozen := start(t, exec.Command(command, "run", "--backend", s.URL, "--ttl", "21s", "frozen", "--", "sleep", "300"))
 	e.see("another's lock", map[string]func() bool{"the page": e.has("", "frozen")})
 	frozen.Signal(syscall.SIGSTOP)
 	e.see("a renewal that is missed, in 7 s at most,", map[string]func() bool{

@@ -30,9 +30,15 @@ type tab struct {
 	width int64
 }
 
-func atBothWidths(t *testing.T, f func(t *testing.T, b tab)) {
+// The widths of windows, in pixels.
+const phone, tablet, desktop = 390, 800, 1400
+
+func atBothWidths(t *testing.T, f func(t *testing.T, b tab))      { atWidths(t, f, tablet, desktop) }
+func onPhoneAndDesktop(t *testing.T, f func(t *testing.T, b tab)) { atWidths(t, f, phone, desktop) }
+
+func atWidths(t *testing.T, f func(t *testing.T, b tab), widths ...int64) {
 	t.Parallel()
-	for _, width := range []int64{800, 1400} {
+	for _, width := range widths {
 		t.Run(fmt.Sprint(width), func(t *testing.T) {
 			t.Parallel()
 			b := tab{t, browser(t), width}

@@ -192,12 +192,12 @@ func (f *loginFile) require(next http.Handler) http.Handler {
 // refuse responds to a request without a valid login.
 func (f *loginFile) refuse(w http.ResponseWriter, r *http.Request) {
 	switch _, _, hasLogin := r.BasicAuth(); {
-	case hasLogin && r.Header.Get("Accept") == "text/event-stream":
-		// An open page reconnects every few seconds. After each 401, the browser would prompt for a password.
-		http.Error(w, "Your login is no longer valid. Reload the page to log in.", http.StatusForbidden)
 	case hasLogin && f.latest.Load().unread != nil:
 		http.Error(w, "Nobody can log in, because the server cannot read its password file. Restore the file of --auth-file.",
 			http.StatusServiceUnavailable)
+	case hasLogin && r.Header.Get("Accept") == "text/event-stream":
+		// An open page reconnects every few seconds. After each 401, the browser would prompt for a password.
+		http.Error(w, "Your login is no longer valid. Reload the page to log in.", http.StatusForbidden)
 	default:
 		w.Header().Set("WWW-Authenticate", `Basic realm="pawl", charset="UTF-8"`)
 		http.Error(w, "Please log in.", http.StatusUnauthorized)

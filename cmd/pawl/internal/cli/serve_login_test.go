@@ -215,6 +215,7 @@ func TestRefusalOfALoginSaysWhy(t *testing.T) {
 		says(g.wants("ann:a", "", http.StatusUnauthorized, settleTime), "Please log in")
 		g.must(os.Remove(g.file))
 		says(g.wants("ann:a", "", http.StatusServiceUnavailable, settleTime), "Restore the file of --auth-file")
+		says(g.wants("ann:a", "text/event-stream", http.StatusServiceUnavailable, 0), "Restore the file of --auth-file")
 		says(g.wants("", "", http.StatusUnauthorized, 0), "Please log in")
 		g.write(ann)
 		g.wants("ann:a", "", http.StatusOK, 0)
