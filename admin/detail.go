@@ -35,15 +35,20 @@ func (p *timeline) past(y, height int) g.Node {
 
 // node returns the timeline beside the summary.
 func (p *timeline) node() g.Node {
-	has := p.Current[0]
-	return el("figure", svg(p.Height(), attr("role", "img"),
-		attr("aria-label", "Timeline of holders and waiters"),
-		p.ticks(), p.past(22, 18), rect(has, 22, 18, class("has")),
-		el("text", class("on"), attr("x", has.X), attr("dx", "8"), attr("y", "35"), text(watch.Who(has.Who))),
-		el("g", class("waits"), g.Map(p.Waits, func(b bar) g.Node {
-			return nodes{el("text", attr("x", b.X), attr("dx", "-7"), attr("y", fmt.Sprint(b.Y)), attr("dy", "5"),
-				text(watch.Who(b.Who))), waits(b, b.Y)}
-		}))), when(p.More > 0, func() g.Node { return el("figcaption", text(fmt.Sprintf("and %d more", p.More))) }))
+	holder := p.Current[0]
+	bars := nodes{labelAbove(holderY, "holder", holder.Who), p.past(holderY, holderHeight),
+		rect(holder, holderY, holderHeight, class("has"))}
+	for i, b := range p.Waits {
+		bars = append(bars, labelAbove(b.Y, fmt.Sprint("waiter ", i+1), b.Who), el("g", class("waits"), waits(b, b.Y)))
+	}
+	return el("figure", svg(p.Height(), attr("role", "img"), attr("aria-label", "Timeline of holders and waiters"), p.ticks(), bars),
+		when(p.More > 0, func() g.Node { return el("figcaption", text(fmt.Sprintf("and %d more", p.More))) }))
+}
+
+// labelAbove names the holder or waiter of the bar at y. It is HTML, which can shorten the label and keep its end in view.
+func labelAbove(y int, role string, h pawl.Holder) g.Node {
+	return el("foreignObject", attr("width", "100%"), attr("y", fmt.Sprint(y-labelHeight)), attr("height", fmt.Sprint(labelHeight)),
+		el("p", text(role+": "), bold(watch.Who(h)), text(" "+watch.Where(h))))
 }
 
 // queue returns a table of the previous holders, the current ones and the waiters.

@@ -261,7 +261,8 @@ func (s *pageData) Identifier() [2]string {
 	return [2]string{strings.TrimSuffix(text, end), end}
 }
 
-// NextIn returns the waiter that gets the lock after a force-release, or nil if that is not known.
+// NextIn returns the first waiter for the hold to force-release, or nil if that is not known. Another caller may still
+// acquire the lock, as when that waiter is suspended.
 func (s *pageData) NextIn() *pawl.Holder {
 	if len(s.Row.Queue) == 0 || len(s.Row.Holds) > 1 {
 		return nil

@@ -178,7 +178,8 @@ func (s *pageData) tools() g.Node {
 		hidden("in", s.In),
 		el("label", text("Search "), el("kbd", text("/")), text(" "),
 			el("input", attr("type", "search"), attr("name", "q"), attr("value", s.Search),
-				attr("placeholder", "name, holder, host"), attr("maxlength", "200"))))
+				attr("placeholder", "name, holder, host, pid"), attr("maxlength", "200"),
+				attr("autocomplete", "off")))) // After Back, the browser would restore the text of the later search.
 }
 
 func (s *pageData) names() g.Node {
@@ -296,9 +297,24 @@ func (s *pageData) searchNote() g.Node {
 	return nodes{text("The last listing was "), s.Ago(listed), text(" ago.")}
 }
 
+// searchScope says that a search has left out other groups or backends, and offers to search them too.
+func (s *pageData) searchScope() g.Node {
+	scope := nodes{}
+	if s.Backend != nil && s.hasSeveralBackends() {
+		scope = append(scope, text(" in "+s.Backend.Name))
+	}
+	if s.In != "" {
+		scope = append(scope, text(" that begin with "), code(s.In))
+	}
+	return when(s.Search != "" && len(scope) > 0, func() g.Node {
+		return nodes{text("Only the names"), scope, text(" were searched. "),
+			anchor(s.With("in", "", "store", ""), text("Search all")), text(". ")}
+	})
+}
+
 func (s *pageData) foot() g.Node {
 	if len(s.Found) == 0 {
-		return el("p", id("foot"), class("foot"), el("span", s.searchNote()))
+		return el("p", id("foot"), class("foot"), el("span", s.searchScope(), s.searchNote()))
 	}
 	order := " Stuck locks and warnings first, then by name. "
 	if s.Search != "" {
@@ -313,7 +329,7 @@ func (s *pageData) foot() g.Node {
 	return el("p", id("foot"), class("foot"),
 		el("span", text(fmt.Sprintf("%d to %d of %d.", s.From+1, end, len(s.Found))),
 			pager(s.From > 0, max(0, s.From-rows), "prev", "Previous"), pager(end < len(s.Found), end, "next", "Next"),
-			text(order), s.searchNote()),
+			text(order), s.searchScope(), s.searchNote()),
 		text(" "), el("span", el("kbd", text("j")), text(" "), el("kbd", text("k")), text(" move, "),
 			el("kbd", text("Enter")), text(" open, "),
 			el("kbd", text("/")), text(" search")))

@@ -210,9 +210,15 @@ func contains(text, want string) bool {
 
 func matches(r watch.Row, want string) bool {
 	has := func(s string) bool { return contains(s, want) }
-	who := func(h pawl.Holder) bool { return has(h.Label) || has(h.Host) || has(h.Note) }
+	who := func(h pawl.Holder) bool { return has(h.Label) || has(h.Host) || has(h.Note) || isProcess(h, want) }
 	return has(r.Name) || slices.ContainsFunc(r.Holds, func(h watch.Hold) bool { return who(h.Holder) }) ||
 		slices.ContainsFunc(r.Queue, who)
+}
+
+// isProcess reports whether the lower-case want is the process ID of h, alone or after the words that a table shows before it.
+// A part of the number does not count, or a search for an order's number would find unrelated locks.
+func isProcess(h pawl.Holder, want string) bool {
+	return strings.HasSuffix(strings.ToLower(watch.Who(h)+" "+watch.Where(h)), " "+want)
 }
 
 // page serves a whole HTML page.

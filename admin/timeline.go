@@ -48,9 +48,14 @@ const (
 // The bars.
 const (
 	maxDrawnWaiters = 9
-	firstWaiterY    = 50  // in pixels
-	waiterRowHeight = 13  // in pixels
 	minBarWidth     = 0.3 // in percent of the chart, so that a short hold is visible
+
+	// in pixels
+	holderY         = 36
+	holderHeight    = 12
+	firstWaiterY    = 68
+	waiterRowHeight = 20
+	labelHeight     = 16
 )
 
 // Timeline returns the chart of a lock, or nil if it has no holder.
@@ -126,4 +131,6 @@ func (p *timeline) bar(who pawl.Holder, from, till time.Time) bar {
 }
 
 // Height returns the height of the chart in pixels.
-func (p *timeline) Height() int { return firstWaiterY + waiterRowHeight*len(p.Waits) }
+func (p *timeline) Height() int {
+	return firstWaiterY + waiterRowHeight*len(p.Waits) - waiterRowHeight/2
+}

@@ -275,7 +275,7 @@ func TestDialogFollowsItsHold(t *testing.T) {
 		fmt.Sprint(`document.querySelector('dialog time').dataset.since > `, time.Now().UnixMilli()))
 
 	leave := main.wait("stock", "billing pay-02 3", 0)
-	awaitText(t, ctx, "dialog", "billing on pay-02, pid 3 gets the lock at once")
+	awaitText(t, ctx, "dialog", "billing on pay-02, pid 3 is next in line")
 	equalsFresh(t, ctx, "a waiter has come")
 
 	leave()

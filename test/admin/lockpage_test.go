@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"iter"
 	"net/http"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -16,6 +17,8 @@ import (
 	"github.com/pawl-lock/pawl/admin"
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/outcome"
+	"github.com/pawl-lock/pawl/redislock"
+	"github.com/pawl-lock/pawl/redislock/redistest"
 )
 
 // showsInFull checks that n elements match a selector, and that none of them cuts off its content.
@@ -86,7 +89,7 @@ func TestFreezeKeepsTheWarningOfALostServer(t *testing.T) {
 }
 
 func TestWaitersOfOneCommandAreToldApart(t *testing.T) {
-	atBothWidths(t, func(t *testing.T, b tab) {
+	atWidths(t, func(t *testing.T, b tab) {
 		const command = "deploy:nightly-export-invoices.sh batch-worker-eu-central-0"
 		main := newStage(t)
 		main.hold("export", command+"7 4190007", time.Hour)
@@ -95,13 +98,19 @@ func TestWaitersOfOneCommandAreToldApart(t *testing.T) {
 		}
 		b.visit(open(t, nil, map[string]*stage{"redis-main": main}))
 		b.shows("h1", "export is stuck")
+		labels := eval[[]string](t, b.ctx, `document.querySelector('figure').textContent.match(/(holder|waiter \d):|pid \d{7}/g) ?? []`)
+		if want := []string{"holder:", "pid 4190007", "waiter 1:", "pid 4190000", "waiter 2:", "pid 4190001",
+			"waiter 3:", "pid 4190002"}; !slices.Equal(labels, want) {
+			t.Errorf("the timeline has the labels %q", labels)
+		}
+		b.showsInFull("figure p", 4)
 		b.keep("waiters-list")
 
 		b.follow(".locks", "", "export")
 		b.shows("#queue", "central-00 pid 4190000", "central-02 pid 4190002")
 		b.showsInFull("#queue td.who", 4)
 		b.keep("waiters")
-	})
+	}, phone, tablet, desktop)
 }
 
 // listedOnce is a backend whose second listing does not end.
@@ -189,5 +198,141 @@ func TestForceReleaseAmongManyHolders(t *testing.T) {
 		b.shows("#queue", "pid 153")
 		b.lacks("not stopped", "Show all")
 		b.keep("force-released")
+	})
+}
+
+func TestLocksAreNotKnownAfterAShortRestart(t *testing.T) {
+	onPhoneAndDesktop(t, func(t *testing.T, b tab) {
+		server := redistest.Start(t)
+		redis := backend{open: func() (driver.Driver, error) { return redislock.Open(t.Context(), server.URL, nil) }}
+		locks := redis.connect(t).With(pawl.Options{TTL: time.Hour})
+		for i := range 468 {
+			lease, err := locks.Mutex(fmt.Sprint("order:", i)).Lock(t.Context())
+			if err == nil {
+				_, err = lease.Detach() // Close would wait for it.
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		b.visit(newUser(t, redis.connect(t)).url)
+		b.shows("#stores", "468 held")
+
+		server.Kill()
+		b.shows("h1", "main cannot be read")
+		eval[bool](t, b.ctx, `top.claim = '', !new MutationObserver(() => {
+			top.claim ||= document.body.innerText.match(/\b[1-9]\d* held/)?.[0] ?? ''
+			top.claim ||= document.querySelector('.locks tbody tr:not(.stale)')?.innerText ?? ''
+		}).observe(document.body, {subtree: true, childList: true, characterData: true})`)
+		server.Restart()
+		b.is("the backend responds", `!document.querySelector('.failure')`)
+		b.keep("restarted")
+		b.shows("#stores", "main 0 held")
+		if claim := eval[string](t, b.ctx, `top.claim`); claim != "" {
+			t.Errorf("the backend was empty, but the page showed %q", claim)
+		}
+	})
+}
+
+// search types a text into the search box, and submits it.
+func (b tab) search(text string) {
+	b.t.Helper()
+	eval[bool](b.t, b.ctx, `top.left = true, (box => (box.focus(), box.select(), true))(document.querySelector('[name=q]'))`)
+	b.press(text + "\r")
+	b.is("the results are shown", `!top.left`)
+}
+
+func TestBackShowsTheEarlierSearch(t *testing.T) {
+	onPhoneAndDesktop(t, func(t *testing.T, b tab) {
+		main := newStage(t)
+		main.hold("cart", "api web-01 1", 0)
+		main.hold("stock", "api web-01 1", 0)
+		b.visit(show(t, main))
+		b.shows(".locks", "cart")
+		b.search("cart")
+		b.search("stock")
+		b.leave(`history.back()`)
+		b.shows(".locks", "cart")
+		awaitUpdate(t, b.ctx)
+		if box := eval[string](t, b.ctx, `document.querySelector('[name=q]').value`); box != "cart" {
+			t.Errorf("the box shows %q above the results for cart", box)
+		}
+	})
+}
+
+func TestSearchFindsAProcessAndSaysWhereItHasLooked(t *testing.T) {
+	onPhoneAndDesktop(t, func(t *testing.T, b tab) {
+		main, orders := newStage(t), newStage(t)
+		main.hold("order:47", "api web-01 8123", 0)
+		main.hold("order:48", "api web-01 4711", 0)
+		main.hold("stock", "api web-02 81234", 0)
+		main.wait("stock", "billing pay-01 99", 0)
+		orders.hold("invoice", "api web-03 5", 0)
+		url := open(t, nil, map[string]*stage{"redis-main": main, "orders-db": orders})
+		until(t, url, "4 held, 1 waiting")
+		b.visit(url)
+		finds := func(want string) {
+			t.Helper()
+			if got := eval[string](t, b.ctx, `[...document.querySelectorAll('td.lock')].map(x => x.textContent).join()`); got != want {
+				t.Errorf("%s finds %q, want %q", eval[string](t, b.ctx, `location.search`), got, want)
+			}
+		}
+		for _, c := range [][2]string{{"8123", "order:47"}, {"pid 81234", "stock"}, {"web-01 pid 4711", "order:48"},
+			{"99", "stock"}, {"47", "order:47"}, {"11", ""}} { // A part of a number is no process ID.
+			b.search(c[0])
+			finds(c[1])
+		}
+		b.lacks("were searched")
+
+		b.visit(url + "?in=order:")
+		b.search("stock")
+		b.shows("#foot", "Only the names that begin with order: were searched")
+		b.keep("search-group")
+		b.follow("#foot", "", "Search all")
+		finds("stock")
+
+		b.visit(url + "?store=redis-main")
+		b.search("api")
+		b.shows("#foot", "1 to 3 of 3", "Only the names in redis-main were searched")
+		b.follow("#foot", "", "Search all")
+		b.shows("#foot", "1 to 4 of 4")
+	})
+}
+
+func TestForceReleasePromisesTheLockToNobody(t *testing.T) {
+	onPhoneAndDesktop(t, func(t *testing.T, b tab) {
+		main := newStage(t)
+		main.hold("stock", "api web-01 1", time.Hour)
+		main.wait("stock", "suspended pay-02 3", time.Minute) // It never asks again.
+		b.visit(show(t, main) + "lock?store=main&name=stock")
+		b.follow("#answer", "", "Force-release…")
+		b.shows("dialog", "suspended on pay-02, pid 3 is next in line")
+		b.lacks("gets the lock")
+		b.keep("next-in-line")
+	})
+}
+
+func TestAddressAloneReportsNoOutcome(t *testing.T) {
+	onPhoneAndDesktop(t, func(t *testing.T, b tab) {
+		main := newStage(t)
+		main.hold("cart", "api web-01 1", 0)
+		stock := main.hold("stock", "api web-01 1", 0)
+		main.history("report", time.Hour, map[string]any{})
+		url := show(t, main)
+		reportsNothing := func() {
+			t.Helper()
+			for _, page := range []string{"lock?name=stock&store=main&outcome=released", "job?name=report&store=main&outcome=resume",
+				"lock?name=stock&store=main&outcome=released&of=" + stock.ID, "lock?name=cart&store=main&outcome=ended"} {
+				b.visit(url + page)
+				awaitUpdate(t, b.ctx)
+				b.lacks("You ", "Nothing was released")
+			}
+		}
+		reportsNothing()
+
+		b.visit(url + "lock?store=main&name=cart")
+		b.follow("#answer", "", "Force-release…")
+		b.confirmForceRelease()
+		reportsNothing()
 	})
 }

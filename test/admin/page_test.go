@@ -186,7 +186,7 @@ func TestStates(t *testing.T) {
 	see(t, ctx, "lock", lock, "is stuck, with 9 waiting", "holderbilling-worker pay-07", "Previous holders", "ended",
 		fmt.Sprintf("pawl unlock --backend redis://redis-main --token %d checkout:settle:eu", h.Token))
 	see(t, ctx, "break", strings.Replace(lock, "lock?", "break?", 1)+"&hold="+h.ID,
-		"Force-release checkout:settle:eu in redis-main?", "payments-api on pay-01, pid 8090 gets the lock at once", "both may write")
+		"Force-release checkout:settle:eu in redis-main?", "payments-api on pay-01, pid 8090 is next in line", "both may write")
 	orders.fail(errors.New("connect 10.0.0.21:5432: connection refused"))
 	until(t, url, "unavailable")
 	see(t, ctx, "store-down", url, "orders-db: unavailable since", "connection refused",
