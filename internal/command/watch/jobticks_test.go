@@ -65,6 +65,8 @@ func TestRerunTiming(t *testing.T) {
 	next := now.Add(time.Hour)
 	fresh, old := pawl.JobRun{RequestedAt: now.Add(-10 * time.Second)}, pawl.JobRun{RequestedAt: now.Add(-time.Minute)}
 	justEnded := &pawl.JobRun{Started: now.Add(-time.Hour), Duration: time.Hour - time.Second}
+	hung, running := pawl.JobRun{Abandoned: true}, &pawl.JobRun{Tick: now.Add(-time.Minute), Started: now.Add(-time.Minute)}
+	interrupted := &pawl.JobRun{Started: now.Add(-time.Hour), Outcome: pawl.OutcomeInterrupted}
 	for name, c := range map[string]struct {
 		job  pawl.Job
 		run  pawl.JobRun
@@ -78,7 +80,17 @@ func TestRerunTiming(t *testing.T) {
 		"paused":               {pawl.Job{Next: next, Pause: &pawl.JobPause{}, External: true}, old, "the end of the pause"},
 		"cron":                 {pawl.Job{Next: next, External: true}, old, "another call of its command between two ticks"},
 		"plan has ended":       {pawl.Job{}, old, "the start of a node"},
-		"its node still hangs": {pawl.Job{Next: next}, pawl.JobRun{Abandoned: true}, "the one that hangs"},
+		"its node still hangs": {pawl.Job{Next: next, Last: &hung}, hung, "the one that hangs"},
+		"another node is up":   {pawl.Job{Next: next, Last: justEnded}, hung, "within seconds"},
+
+		"the next tick is due":     {pawl.Job{Next: now.Add(-time.Second), Running: running}, old, "until no tick is due"},
+		"the last run took longer": {pawl.Job{Next: now.Add(time.Minute), Running: running, Last: justEnded}, old, "until no tick is due"},
+		"the last run was shorter": {pawl.Job{Next: next, Running: running, Last: justEnded}, old, "after the run in progress"},
+
+		"overdue":           {pawl.Job{Next: now.Add(-time.Hour)}, pawl.JobRun{}, "no node is running the job"},
+		"not yet overdue":   {pawl.Job{Next: now.Add(-time.Minute)}, pawl.JobRun{}, "no node is running the job"},
+		"within its jitter": {pawl.Job{Next: now.Add(-time.Minute), Jitter: time.Minute}, pawl.JobRun{}, "within seconds"},
+		"not taken over":    {pawl.Job{Next: next, Last: interrupted}, pawl.JobRun{}, "no node is running the job"},
 	} {
 		j := JudgeJob(c.job, now)
 		if got := j.RerunTiming(c.run); !strings.Contains(got, c.want) {
