@@ -175,7 +175,7 @@ func (s *pageData) tools() g.Node {
 		})
 	}
 	return el("form", class("tools"), attr("role", "search"), s.names(), hidden("store", s.Query.Get("store")),
-		hidden("in", s.In),
+		hidden("in", s.In), hidden("jobs", s.Query.Get("jobs")),
 		el("label", text("Search "), el("kbd", text("/")), text(" "),
 			el("input", attr("type", "search"), attr("name", "q"), attr("value", s.Search),
 				attr("placeholder", "name, holder, host, pid"), attr("maxlength", "200"),
