@@ -45,10 +45,19 @@ func (s *pageData) span(way string, t time.Time, d time.Duration) g.Node {
 // Clock returns the time of day, with the day if that is another one.
 func (s *pageData) Clock(t time.Time) string { return watch.Clock(t, s.At) }
 
-// ZonedClock is Clock with the server's time zone.
-func (s *pageData) ZonedClock(t time.Time) string {
-	return s.Clock(t.Local()) + t.Local().Format(" MST")
+// tickTime names a tick in the server's time zone. Ticks have different names also if they are only a millisecond
+// apart, or in the hour that a clock change repeats.
+func (s *pageData) tickTime(tick time.Time) string {
+	return strings.TrimSuffix(s.zonedTick(tick), s.At.Format(" MST"))
 }
+
+// zonedTick is tickTime with the zone, even if that is the one in the header.
+func (s *pageData) zonedTick(tick time.Time) string {
+	return s.Clock(tick) + tick.In(s.At.Location()).Format(".999 MST")
+}
+
+// exactTick formats a tick as pawl job prints and accepts it.
+func exactTick(tick time.Time) string { return tick.Local().Format(time.RFC3339Nano) }
 
 // Featured returns the lock that the summary is about, or nil.
 func (s *pageData) Featured() *watch.Row {

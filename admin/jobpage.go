@@ -3,7 +3,7 @@ package admin
 import (
 	"fmt"
 	"net/url"
-	"time"
+	"slices"
 
 	g "maragu.dev/gomponents"
 
@@ -72,7 +72,7 @@ func (s *pageData) jobPresent(j *watch.Job) g.Node {
 		out = append(out, fact("Last run", bold(j.Last.Outcome), text(s.runDetails(j.Last)), runError(j.Last)))
 	}
 	if j.Outstanding > 0 {
-		out = append(out, fact("Outstanding", anchor("#ticks", text(j.DescribeOutstanding(s.tickTime)))))
+		out = append(out, fact("Outstanding", s.outstanding(j)))
 	}
 	if len(j.Requested) > 0 {
 		first := j.Requested[0]
@@ -81,12 +81,21 @@ func (s *pageData) jobPresent(j *watch.Job) g.Node {
 	}
 	next := nodes{s.nextTick(j)}
 	if !j.Next.IsZero() {
-		next = append(next, text(", at "+s.ZonedClock(j.Next)))
+		next = append(next, text(", at "+s.zonedTick(j.Next)))
 	}
 	if !j.Next.IsZero() && j.Pause != nil {
 		next = append(next, text(". It is skipped unless the job is resumed"))
 	}
 	return el("dl", out, fact("Next tick", next))
+}
+
+// outstanding counts the outstanding ticks, as a link to their list if the page has that.
+func (s *pageData) outstanding(j *watch.Job) g.Node {
+	count := text(j.DescribeOutstanding(s.tickTime))
+	if s.Current && slices.ContainsFunc(j.RerunnableTicks(), func(r pawl.JobRun) bool { return r.Outstanding }) {
+		return anchor("#ticks", count)
+	}
+	return count
 }
 
 // jobPast lists the last success and the last failure, which may be older than the recent runs, and the plan.
@@ -150,13 +159,13 @@ func (s *pageData) recentRuns() g.Node {
 func (s *pageData) recentRun(r pawl.JobRun) g.Node {
 	var attempt, started, took string
 	if !r.Started.IsZero() {
-		attempt, started = fmt.Sprint(r.Attempt), s.Clock(r.Started.Local())
+		attempt, started = fmt.Sprint(r.Attempt), s.Clock(r.Started)
 	}
 	if r.Duration > 0 {
 		took = runTime(&r)
 	}
 	return el("tr", flag(watch.IsFailure(&r), "class", "failing"),
-		el("td", class("tick"), attr("title", r.Tick.Local().Format(time.RFC1123)), bold(s.tickTime(r.Tick))),
+		el("td", class("tick"), attr("title", exactTick(r.Tick)), bold(s.tickTime(r.Tick))),
 		el("td", class("state"), text(r.Outcome)), el("td", class("attempt"), text(attempt)),
 		el("td", class("started"), text(started)), el("td", class("took"), text(took)),
 		el("td", class("node"), text(r.Node)),

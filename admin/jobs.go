@@ -36,8 +36,8 @@ func (s *pageData) selectJobs() {
 
 // jobTrouble says how many jobs need attention, if some do.
 func (s *pageData) jobTrouble() string {
-	trouble := fmt.Sprint(s.TroubledJobs, " jobs need attention")
-	if s.TroubledJobs == 1 {
+	trouble := fmt.Sprint(s.JobsNeedingAttention, " jobs need attention")
+	if s.JobsNeedingAttention == 1 {
 		trouble = "1 job needs attention"
 	}
 	if !s.hasAllJobs() {
@@ -200,9 +200,6 @@ func (s *pageData) nextTick(j *watch.Job) g.Node {
 	}
 	return nodes{text("due "), s.Ago(j.Next), text(" ago")}
 }
-
-// tickTime formats a tick in the server's time zone.
-func (s *pageData) tickTime(tick time.Time) string { return s.Clock(tick.Local()) }
 
 // runDetails returns what follows the outcome of a run: its duration, node, tick and attempt.
 func (s *pageData) runDetails(r *pawl.JobRun) string {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/internal/command/watch"
 )
 
 // failingAt returns a function whose first run of each of the given hours fails. Its other runs take d.
@@ -47,7 +48,7 @@ func TestHealthyJobWithOutstandingTicksIsFound(t *testing.T) {
 		}
 		defer s.hourly("report", failingAt(0, 0, 1))()
 		time.Sleep(150 * time.Minute)
-		s.wants("/", "Nothing is held", "Backendreportok2last failure", "5 of 7 jobs, 1 with outstanding ticks. Show all")
+		s.wants("/", "1 job needs attention", "Backendreportok2last failure", "5 of 7 jobs, 1 with outstanding ticks. Show all")
 		s.wants(reportPage, "report is ok", "Outstanding2 ticks, the oldest 00:00:00", "01:00:00failedoutstandingno paper")
 		s.wantsMetrics(`pawl_job_outstanding_ticks{store="main",name="report"} 2`, `pawl_job_failing{store="main",name="report"} 0`,
 			`pawl_job_outstanding_ticks{store="main",name="backup:0"} 0`)
@@ -123,4 +124,25 @@ func TestRequestedRepeatIsShown(t *testing.T) {
 			t.Errorf("jobs.json: %s", body)
 		}
 	})
+}
+
+func TestEachTickHasItsOwnName(t *testing.T) {
+	berlin, err := time.LoadLocation("Europe/Berlin")
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := &pageData{View: &watch.View{At: time.Date(2026, 10, 25, 12, 0, 0, 0, berlin)}}
+	for tick, want := range map[string]string{
+		"2026-10-25T01:30:00Z":   "02:30:00",
+		"2026-10-25T01:30:00.5Z": "02:30:00.5",
+		"2026-10-25T00:30:00Z":   "02:30:00 CEST", // The clock repeats this hour.
+		"2026-10-24T22:30:00Z":   "00:30:00 CEST",
+		"2026-01-09T22:38:02Z":   "9 Jan 23:38:02",
+		"2025-01-09T22:38:02Z":   "9 Jan 2025 23:38:02",
+	} {
+		at, err := time.Parse(time.RFC3339Nano, tick)
+		if got := s.tickTime(at); got != want {
+			t.Errorf("%s is called %q (%v), want %q", tick, got, err, want)
+		}
+	}
 }

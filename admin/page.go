@@ -305,7 +305,7 @@ func (s *pageData) Title() string {
 		return s.Failed()[0].Name + " " + s.States[s.Failed()[0]].Summary() + " · pawl"
 	case s.Stuck > 0:
 		return strconv.Itoa(s.Stuck) + " stuck · pawl"
-	case s.TroubledJobs > 0:
+	case s.JobsNeedingAttention > 0:
 		return s.jobTrouble() + " · pawl"
 	}
 	return "pawl"

@@ -26,9 +26,13 @@ func (s *pageData) summary() g.Node {
 	case s.kind == oneLock && !s.Current:
 		kind += " stale"
 		out = append(out, el("div", s.notKnown(), s.lastKnownHolders()))
-	case r == nil && s.kind == overview && s.TroubledJobs > 0 && s.Available() != "":
-		kind += " hurts"
-		out = append(out, el("div", el("h1", el("em", text(s.jobTrouble()))),
+	case r == nil && s.kind == overview && s.JobsNeedingAttention > 0 && s.Available() != "":
+		headline := el("span", class("warning"), text(s.jobTrouble()))
+		if s.TroubledJobs > 0 {
+			kind += " hurts"
+			headline = el("em", text(s.jobTrouble()))
+		}
+		out = append(out, el("div", el("h1", headline),
 			el("p", text(cmp.Or(s.Doubt(), "No lock is stuck in "+s.Available())))))
 	case r == nil:
 		out = append(out, s.idleSummary()...)

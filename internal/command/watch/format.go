@@ -31,10 +31,14 @@ func Short(d time.Duration) string {
 	return fmt.Sprint(n, " ", unit)
 }
 
-// Clock returns the time of day of t, with the day if that is not the one of now.
+// Clock returns the time of day of t in the zone of now, with the day and the year if those are not the ones of now.
 func Clock(t, now time.Time) string {
-	if t.YearDay() != now.YearDay() || t.Year() != now.Year() {
-		return t.Format("2 Jan 15:04")
+	t = t.In(now.Location())
+	switch {
+	case t.Year() != now.Year():
+		return t.Format("2 Jan 2006 15:04:05")
+	case t.YearDay() != now.YearDay():
+		return t.Format("2 Jan 15:04:05")
 	}
 	return t.Format("15:04:05")
 }

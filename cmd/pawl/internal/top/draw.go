@@ -130,17 +130,18 @@ func (t *top) idleSummary(s *screen) {
 	}
 }
 
-// troubledJobs names the jobs that are failing, overdue, slow or paused, if there are any.
+// troubledJobs names the jobs that need attention or are slow, if there are any.
 func (t *top) troubledJobs(s *screen) {
 	var jobs []string
 	for _, j := range t.view.Jobs {
-		if t.view.IsStale(&j) {
-			continue
-		}
-		if j.Troubled() || j.Pause != nil {
+		switch {
+		case t.view.IsStale(&j):
+		case j.Troubled() || j.Pause != nil:
 			jobs = append(jobs, j.Name+" is "+j.State())
-		} else if j.Slow {
+		case j.Slow:
 			jobs = append(jobs, j.Name+" runs far longer than usual")
+		case j.NeedsAttention():
+			jobs = append(jobs, j.Name+" has outstanding ticks")
 		}
 	}
 	style := yellow
@@ -194,7 +195,7 @@ func (t *top) summary(s *screen, r *watch.Row) {
 	if h == nil {
 		return
 	}
-	age := watch.Short(t.view.At.Sub(h.Since)) + ", since " + h.Since.Format("2 Jan 15:04:05")
+	age := watch.Short(t.view.At.Sub(h.Since)) + ", since " + h.Since.Local().Format("2 Jan 15:04:05")
 	if h.About {
 		age = "at least " + age
 	}
@@ -246,7 +247,7 @@ func (t *top) detail(s *screen, r *watch.Row, height int) {
 		}
 	}
 	for _, p := range slices.Backward(t.store.Past(t.name)) {
-		took, till := watch.Short(p.Till.Sub(p.From)), p.Till.Format("15:04:05")
+		took, till := watch.Short(p.Till.Sub(p.From)), p.Till.Local().Format("15:04:05")
 		if p.IsLowerBound() {
 			took = "≥" + took
 		}
