@@ -187,7 +187,8 @@ if (dialog) {
   guardDialog()
 
   // A dialog that refuses a form is the response to a POST. This keeps Back and a reload from sending that again.
-  history.replaceState(null, '', location.href)
+  // The address is relative, since location.href lacks a login that the page's own has.
+  history.replaceState(null, '', location.search)
 
   // The limit of a stored reason is in bytes, and maxlength counts characters.
   const reason = dialog.querySelector('[data-max-bytes]')
