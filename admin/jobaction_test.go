@@ -55,7 +55,7 @@ func (s *shop) submit(target, confirm, reason string, as func(*http.Request), st
 	}
 	page = "/" + w.Header().Get("Location")
 	if w.Code == http.StatusSeeOther {
-		says := map[string]string{"rerun": "You requested a rerun", "dismiss": "You ", "pause": "You paused", "resume": "You resumed"}
+		says := map[string]string{"rerun": "You requested ", "dismiss": "You ", "pause": "You paused", "resume": "You resumed"}
 		s.wants(page, says[confirm])
 	}
 	return page

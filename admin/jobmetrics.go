@@ -26,7 +26,7 @@ var jobMetrics = []struct {
 		func(j watch.Job) float64 { return oneIf(j.Pause != nil) }},
 	{"pawl_job_outstanding_ticks",
 		"Ticks that have failed, or were skipped although nobody chose that, until they succeed or are dismissed.",
-		func(j watch.Job) float64 { return float64(j.Outstanding) }},
+		func(j watch.Job) float64 { return float64(j.Outstanding + j.Ticks.Dropped) }},
 	{"pawl_job_running", "Whether a run is in progress.",
 		func(j watch.Job) float64 { return oneIf(j.Running != nil) }},
 	{lastSuccessMetric, "When the last known successful run ended.", func(j watch.Job) float64 {

@@ -3,7 +3,6 @@ package admin
 import (
 	"fmt"
 	"net/url"
-	"slices"
 
 	g "maragu.dev/gomponents"
 
@@ -71,9 +70,7 @@ func (s *pageData) jobPresent(j *watch.Job) g.Node {
 	if j.Last != nil {
 		out = append(out, fact("Last run", bold(j.Last.Outcome), text(s.runDetails(j.Last)), runError(j.Last)))
 	}
-	if j.Outstanding > 0 {
-		out = append(out, fact("Outstanding", s.outstanding(j)))
-	}
+	out = append(out, s.outstanding(j))
 	if len(j.Requested) > 0 {
 		first := j.Requested[0]
 		out = append(out, fact("Rerun", text("of "+j.DescribeRequested(s.tickTime)+", requested "),
@@ -89,13 +86,29 @@ func (s *pageData) jobPresent(j *watch.Job) g.Node {
 	return el("dl", out, fact("Next tick", next))
 }
 
-// outstanding counts the outstanding ticks, as a link to their list if the page has that.
+// outstanding counts the outstanding and the dropped ticks, and offers the actions on all of them.
 func (s *pageData) outstanding(j *watch.Job) g.Node {
-	count := text(j.DescribeOutstanding(s.tickTime))
-	if s.Current && slices.ContainsFunc(j.RerunnableTicks(), func(r pawl.JobRun) bool { return r.Outstanding }) {
-		return anchor("#ticks", count)
+	out := nodes{}
+	if j.Outstanding > 0 {
+		count := text(j.DescribeOutstanding(s.tickTime))
+		if s.Current && listsOutstanding(j) {
+			count = anchor("#ticks", count)
+		}
+		out = append(out, fact("Outstanding", count))
 	}
-	return count
+	if j.Ticks.Dropped > 0 {
+		out = append(out, fact("Dropped", text(j.DescribeDropped(s.tickTime)+
+			". They have not succeeded and cannot be rerun, because the job's history had no room for them")))
+	}
+
+	isMoreThanOneRow := j.Outstanding > 1 || j.Ticks.Dropped > 0
+	if actions := actionsForAll(j); isMoreThanOneRow && len(actions) > 0 && s.Current && s.Breaker != "" {
+		out = append(out, el("dd", class("actions all"), g.Map(actions, func(action string) g.Node {
+			label := fmt.Sprint(actionLabels[action], " all ", countForAll(action, j), "…")
+			return nodes{button(actionLink(action, j, subjectAll), label), text(" ")}
+		})))
+	}
+	return out
 }
 
 // jobPast lists the last success and the last failure, which may be older than the recent runs, and the plan.
@@ -135,7 +148,7 @@ func (s *pageData) jobButtons(j *watch.Job) g.Node {
 	})
 }
 
-// recentRuns is the rest of a job's page: its runs and skipped ticks, and its actions as commands.
+// recentRuns is the rest of a job's page: its runs and skipped ticks, its actions as commands, and the ticks to rerun.
 func (s *pageData) recentRuns() g.Node {
 	j := s.Job
 	if j == nil {
@@ -153,7 +166,7 @@ func (s *pageData) recentRuns() g.Node {
 			el("tbody", flag(!s.Current, "class", "stale"), g.Map(recent, s.recentRun)))
 	}
 	return el("div", id("runs"), class("rows"), el("h2", text("Recent runs")), runs,
-		when(s.Current, func() g.Node { return nodes{s.rerunnableTicks(j), jobCommands(j)} }))
+		when(s.Current, func() g.Node { return nodes{jobCommands(j), s.rerunnableTicks(j)} }))
 }
 
 func (s *pageData) recentRun(r pawl.JobRun) g.Node {

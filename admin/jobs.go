@@ -83,7 +83,7 @@ func (s *pageData) jobs() g.Node {
 func (s *pageData) withOutstanding(jobs []watch.Job) string {
 	n := 0
 	for _, j := range jobs {
-		if j.Outstanding > 0 && !s.IsStale(&j) {
+		if j.Outstanding+j.Ticks.Dropped > 0 && !s.IsStale(&j) {
 			n++
 		}
 	}
@@ -95,7 +95,7 @@ func (s *pageData) withOutstanding(jobs []watch.Job) string {
 
 // job returns the row of a job.
 func (s *pageData) job(j watch.Job) g.Node {
-	kind, state, details := j.State(), j.State(), s.withRequests(&j, s.jobDetails(&j))
+	kind, state, details := j.State(), j.State(), withDropped(&j, s.withRequests(&j, s.jobDetails(&j)))
 	outstanding := ""
 	if j.Outstanding > 0 && !s.IsStale(&j) {
 		outstanding = fmt.Sprint(j.Outstanding)
@@ -117,14 +117,23 @@ func (s *pageData) job(j watch.Job) g.Node {
 		el("td", class("store"), text(j.Backend.Name)))
 }
 
+// withDropped puts the number of dropped ticks before the details of a job, which may be nil.
+func withDropped(j *watch.Job, details g.Node) g.Node {
+	if j.Ticks.Dropped == 0 {
+		return details
+	}
+	return nodes{el("span", class("warning"), text(fmt.Sprint(j.Ticks.Dropped, " dropped"))),
+		when(details != nil, func() g.Node { return nodes{text("; "), details} })}
+}
+
 // withRequests puts the requests for reruns before the details of a job, which may be nil.
 func (s *pageData) withRequests(j *watch.Job, details g.Node) g.Node {
 	if len(j.Requested) == 0 {
 		return details
 	}
 	requests := "rerun requested "
-	if len(j.Requested) > 1 {
-		requests = fmt.Sprint(len(j.Requested), " reruns requested ")
+	if j.Ticks.Requested > 1 {
+		requests = fmt.Sprint(j.Ticks.Requested, " reruns requested ")
 	}
 
 	out := nodes{text(requests), s.Ago(j.Requested[0].RequestedAt), text(" ago")}

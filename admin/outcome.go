@@ -10,6 +10,7 @@ import (
 
 	g "maragu.dev/gomponents"
 
+	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/internal/command/watch"
 )
 
@@ -25,8 +26,16 @@ const (
 	outcomeGone     = "gone" // no action: the dialog was requested for a hold that has ended
 )
 
-// outcomeWithdrawn is the outcome of dismissing a tick that had a request, but was not outstanding.
-const outcomeWithdrawn = "withdrawn"
+// The further outcomes of a rerun or a dismissal.
+const (
+	outcomeWithdrawn = "withdrawn" // the tick had a request, but was not outstanding
+	outcomeStarted   = "started"   // the dismissal of a tick has come too late
+
+	outcomeRequestedAll  = "requested-all"
+	outcomeRequestedNone = "requested-none"
+	outcomeDismissedAll  = "dismissed-all"
+	outcomeDismissedRest = "dismissed-rest"
+)
 
 var outcomeTexts = map[pageKind]map[string]struct{ headline, detail string }{
 	oneLock: {
@@ -42,6 +51,12 @@ var outcomeTexts = map[pageKind]map[string]struct{ headline, detail string }{
 		outcomeWithdrawn: {headline: "You withdrew the request."},
 		actionPause:      {headline: "You paused the job."},
 		actionResume:     {headline: "You resumed the job."},
+		outcomeStarted:   {"You were too late.", "A rerun of the tick had already started, and nothing stops it."},
+
+		outcomeRequestedAll:  {headline: "You requested reruns of the outstanding ticks."},
+		outcomeRequestedNone: {"Nothing was requested.", "A node may have run these ticks without reporting that. Check them one by one."},
+		outcomeDismissedAll:  {headline: "You dismissed all outstanding ticks."},
+		outcomeDismissedRest: {"You dismissed the ticks whose rerun had not started.", "Nothing stops a rerun that has."},
 	},
 }
 
@@ -72,34 +87,56 @@ func followsAction(r *http.Request) bool {
 
 func digest(q url.Values) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(q.Encode()))) }
 
-// outcomeOfAction returns the outcome of the job's action, with its subject if that is a tick.
-func (s *pageData) outcomeOfAction() string {
+// outcomeOfAction returns the outcome of the job's action, with its subject if that is one tick. ticks are those that the
+// action has returned, and s.Job is from before it.
+func (s *pageData) outcomeOfAction(ticks []pawl.JobRun) string {
+	hasStarted := slices.ContainsFunc(ticks, func(r pawl.JobRun) bool {
+		before, _ := s.Job.RerunnableTick(r.Tick)
+		return !r.Dismissed && (r.Outcome == pawl.OutcomeRunning || r.Attempt > before.Attempt)
+	})
+	if s.Subject == subjectAll {
+		return outcomeForAll(s.Action, ticks, hasStarted || s.Job.Running != nil && s.Job.Running.Outstanding)
+	}
+
+	of := "&of=" + url.QueryEscape(s.Subject)
 	switch {
 	case !isOnTick(s.Action):
 		return s.Action
+	case s.Action == actionDismiss && hasStarted:
+		return outcomeStarted + of
 	case s.Action == actionDismiss && !s.Tick.Outstanding:
-		return outcomeWithdrawn + "&of=" + url.QueryEscape(s.Subject)
+		return outcomeWithdrawn + of
 	}
-	return s.Action + "&of=" + url.QueryEscape(s.Subject)
+	return s.Action + of
+}
+
+func outcomeForAll(action string, ticks []pawl.JobRun, hasStarted bool) string {
+	switch {
+	case action == actionRerun && len(ticks) == 0:
+		return outcomeRequestedNone
+	case action == actionRerun:
+		return outcomeRequestedAll
+	case hasStarted:
+		return outcomeDismissedRest
+	}
+	return outcomeDismissedAll
 }
 
 // isUndone reports whether the state of j contradicts the outcome of an action. A rerun that has started does not.
 func isUndone(j *watch.Job, outcome, subject string) bool {
-	switch outcome {
+	switch tick, isUnchanged := findTick(j, subject); outcome {
 	case actionPause:
 		return j.Pause == nil
 	case actionResume:
 		return j.Pause != nil
-	}
-
-	tick, isUnchanged := findTick(j, subject)
-	switch outcome {
 	case actionRerun:
 		return isUnchanged && !tick.RerunRequested
 	case actionDismiss:
 		return !tick.Dismissed
+	case outcomeWithdrawn:
+		return tick.RerunRequested
 	}
-	return tick.RerunRequested
+	return false
 }
 
 // outcome says what the action did that has led to this page, if one has, and to what.

@@ -20,12 +20,17 @@ func (s *stage) history(name string, next time.Duration, runs map[string]any) {
 	if next != 0 {
 		runs["next"] = time.Now().Add(next)
 	}
-	text, err := json.Marshal(runs)
+	storeHistory(s.t, s, name, runs)
+}
+
+func storeHistory(t testing.TB, d driver.ResultStore, name string, fields map[string]any) {
+	t.Helper()
+	text, err := json.Marshal(fields)
 	if err != nil {
-		s.t.Fatal(err)
+		t.Fatal(err)
 	}
-	if err := s.PutResult(s.t.Context(), "@job:"+name, append([]byte("0000000000000000001"), text...), time.Hour); err != nil {
-		s.t.Fatal(err)
+	if err := d.PutResult(t.Context(), "@job:"+name, append([]byte("0000000000000000001"), text...), time.Hour); err != nil {
+		t.Fatal(err)
 	}
 }
 
