@@ -161,6 +161,7 @@ func (j *storedJob) counts() TickCounts {
 // tick returns the last attempt of a tick as RerunnableTicks shows it.
 func (j *storedJob) tick(s history.Status) JobRun {
 	run := j.withStatus(s)
+	run.Abandoned = run.Abandoned || s.MayStillRun
 	if s.Outcome == history.Interrupted && !s.AwaitsTakeover {
 		run.Outcome, run.Error = OutcomeFailed, "its run was interrupted, and no node has taken it over"
 	}
@@ -246,6 +247,7 @@ type JobRun struct {
 	SkipReason SkipReason
 
 	// Abandoned says that the function has outlasted its lock, as after [Options.MaxHold], and may still be executing.
+	// In a rerunnable tick it says that of any attempt.
 	Abandoned bool
 
 	// NextAttempt is from when a node takes this run over or retries it. It is zero if none will, or if one has.

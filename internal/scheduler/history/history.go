@@ -260,8 +260,12 @@ func (h *History) Add(e End) {
 		return
 	}
 	h.Put(e.Run)
+	h.leaveBacklog(e.Tick)
 	if state := h.States.find(e.Tick); state != nil { // These were about an earlier run.
 		state.Deleted, state.GivenUp = false, false
+		if state.Abandoned == e.Attempt && !e.Abandoned {
+			state.Abandoned = 0
+		}
 	}
 }
 

@@ -24,6 +24,8 @@ type State struct {
 	Settled bool `json:"settled,omitempty"`  // it needs no rerun: SkipMissed has skipped it, or its function has returned nil
 	Deleted bool `json:"deleted,omitempty"`  // it has succeeded, but an operator of 2392d8fb has deleted its record
 	GivenUp bool `json:"given_up,omitempty"` // its run has not finished, and no idle node takes it over
+
+	Abandoned int `json:"abandoned,omitempty"` // an attempt that was Run.Abandoned and has not returned; 0: none
 }
 
 func (s State) compare(tick time.Time) int { return s.Tick.Compare(tick) }
@@ -91,7 +93,16 @@ func (h *History) Remember(p plan.Plan, now time.Time) {
 		case r.Outcome == Succeeded && r.Attempt == 1 && r.Rerun == 0:
 			h.States = slices.DeleteFunc(h.States, func(s State) bool { return s.Tick.Equal(r.Tick) })
 		case known == nil || known.Attempt != r.Attempt || known.Outcome != r.Outcome, r.Outcome == Lost && r.Final:
-			h.States = h.States.with(State{Tick: r.Tick, Attempt: r.Attempt, Outcome: r.Outcome, Settled: r.Outcome == Lost && r.Final})
+			s := State{Tick: r.Tick, Attempt: r.Attempt, Outcome: r.Outcome, Settled: r.Outcome == Lost && r.Final}
+			if known != nil {
+				s.Abandoned = known.Abandoned
+			}
+			h.States = h.States.with(s)
+		}
+	}
+	for _, r := range h.Ended() {
+		if s := h.States.find(r.Tick); s != nil && r.Abandoned {
+			s.Abandoned = r.Attempt
 		}
 	}
 

@@ -38,6 +38,9 @@ type Status struct {
 	// when the tick is superseded, except for a rerun that an operator has requested.
 	AwaitsTakeover bool
 
+	// MayStillRun says that any attempt of the tick was abandoned, and has not returned.
+	MayStillRun bool
+
 	// Only Entries.Status sets these.
 	Dismissed   bool
 	RequestedAt time.Time // of a request that waits for a node, or zero
@@ -62,6 +65,7 @@ func (h *History) Status(tick, now time.Time) Status {
 		return s
 	}
 	s.keep, s.Old = state.Keep, now.Sub(tick) >= state.Keep
+	s.MayStillRun = state.Abandoned > 0
 	if s.Outcome == Running { // The state is that of the attempt before.
 		s.Outstanding = h.keeps(*state) && s.Rerun > 0
 		return s
