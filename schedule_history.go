@@ -74,6 +74,7 @@ type storedJob struct {
 // OutstandingTicks returns the ticks that have failed, or were skipped although nobody chose that, the latest first. Each
 // stays outstanding until it succeeds or [Client.DismissTicks] dismisses it, also while its rerun is requested or running.
 // A tick that a pause or SkipMissed has skipped is not outstanding, and neither is a run that a node is going to take over.
+// Under [Schedule.RunTick] no node waits for that, so a run that has stopped is outstanding until a call takes it over.
 //
 // Of more than 200 ticks it may return only a part, as [Job.RerunnableTicks] does, but never none. [Job.Ticks] has their
 // number, and [Job.AllOutstandingTicks] yields all.

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/admin"
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
@@ -41,6 +42,76 @@ func inBackground(t *testing.T, f func()) {
 func onRedis(t *testing.T) (_ backend, url string) {
 	url = redistest.Start(t).URL
 	return backend{open: func() (driver.Driver, error) { return redislock.Open(t.Context(), url, nil) }}, url
+}
+
+func TestWarningOfAHungRunOutlastsTenLaterRuns(t *testing.T) {
+	onPhoneAndDesktop(t, func(t *testing.T, b tab) {
+		const period, warning = 1000 * time.Hour, "the earlier run may still execute"
+		main := newStage(t)
+		locks := connect(t, main.Share(), nil)
+		first := time.Now().Truncate(period).Add(-11 * period)
+		hangs, endHang := context.WithCancel(t.Context())
+		defer endHang()
+		hanging := connect(t, main.Share(), nil).With(pawl.Options{TTL: 3 * time.Second, MaxHold: time.Second})
+		inBackground(t, func() {
+			hanging.Schedule("report", period).RunTick(context.Background(), first, 0, func(context.Context) error {
+				<-hangs.Done()
+				return errors.New("no paper")
+			})
+		})
+		page := show(t, main) + reportPage
+		b.visit(page)
+		b.shows("#answer", "the function has not stopped")
+
+		for i := range 11 {
+			tick := first.Add(time.Duration(i+1) * period)
+			err := locks.Schedule("report", period).RunTick(t.Context(), tick, 0, func(context.Context) error {
+				if i == 10 {
+					return errors.New("no ink")
+				}
+				return nil
+			})
+			if (err != nil) != (i == 10) {
+				t.Fatal(err)
+			}
+		}
+		b.shows("#answer", "no ink")
+		b.follow("#ticks tbody tr:last-child", "", "Rerun…")
+		b.shows("dialog", warning)
+		b.keep("hung")
+		b.visit(page)
+		b.follow("#answer", "", "Rerun all 2…")
+		b.shows("dialog", warning)
+	})
+}
+
+func TestTickOfAKilledCallNeedsAnotherCall(t *testing.T) {
+	command := buildCommand(t)
+	onPhoneAndDesktop(t, func(t *testing.T, b tab) {
+		redis, url := onRedis(t)
+		hourly := fmt.Sprint(time.Now().Minute(), " * * * *") // The next tick is an hour away.
+		call := start(t, exec.Command(command, "run", "--backend", url, "--ttl", "5s", "--schedule", hourly,
+			"report", "--", "sleep", "300"))
+		b.visit(newUser(t, redis.connect(t)).url + reportPage)
+		b.shows("h1", "report is running")
+		call.Kill()
+
+		const needsCall = "needs another call of its command before the next tick"
+		b.shows("#answer", "died", needsCall)
+		b.shows("#ticks", needsCall)
+		b.lacks("waits for a takeover")
+		b.keep("killed-call")
+		if out, err := exec.Command(command, "job", "--backend", url, "report").Output(); strings.Count(string(out), needsCall) != 2 {
+			t.Errorf("pawl job prints (%v):\n%s", err, out)
+		}
+
+		b.follow("#ticks", "", "Dismiss…")
+		b.shows("dialog", "would still take it over")
+		b.press("done by hand\tdismiss\r")
+		b.shows("#outcome", "You dismissed the tick")
+		b.shows("#ticks", "dismissed")
+		b.lacks(needsCall)
+	})
 }
 
 func TestRerunBehindLongRunsWaitsUntilNoTickIsDue(t *testing.T) {

@@ -29,6 +29,7 @@ type Status struct {
 	Rerunnable bool
 
 	// Outstanding says that the tick has failed, or was skipped although nobody chose that. It stays so during a rerun.
+	// A run that awaits a takeover counts only under RunTick, where no node is known to wait for it.
 	Outstanding bool
 
 	// Old says that the job remembers the tick only because it is outstanding, or was.
@@ -77,7 +78,7 @@ func (h *History) Status(tick, now time.Time) Status {
 	stopped := s.Outcome == Interrupted || s.Outcome == Died || s.Outcome == Lost
 	mayBeRecorded := now.Sub(s.Started) >= state.Keep // and that record may have expired
 	s.AwaitsTakeover = stopped && !s.Final && !state.GivenUp && !mayBeRecorded && (s.Requested || !s.Superseded)
-	s.Outstanding = s.Rerunnable && h.keeps(*state) && (s.Rerun > 0 || !s.AwaitsTakeover)
+	s.Outstanding = s.Rerunnable && h.keeps(*state) && (s.Rerun > 0 || !s.AwaitsTakeover || h.Caller == ByRunTick)
 	return s
 }
 

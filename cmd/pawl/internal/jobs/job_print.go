@@ -92,7 +92,7 @@ func printJob(w io.Writer, j watch.Job, where string) error {
 	}
 	if ticks := j.RerunnableTicks(); len(ticks) > 0 {
 		b.WriteString("\nThese ticks can be run again with --rerun --tick:\n")
-		console.Table(&b, rerunnableRows(ticks))
+		console.Table(&b, rerunnableRows(&j, ticks))
 	}
 	if !listsAll(&j) {
 		fmt.Fprintf(&b, "%d more outstanding ticks are not listed.\n", j.Outstanding-len(j.OutstandingTicks()))
@@ -101,7 +101,7 @@ func printJob(w io.Writer, j watch.Job, where string) error {
 	return err
 }
 
-func rerunnableRows(ticks []pawl.JobRun) [][]string {
+func rerunnableRows(j *watch.Job, ticks []pawl.JobRun) [][]string {
 	rows := [][]string{{"TICK", "OUTCOME", "ATTEMPT", "STATUS", "DETAILS"}}
 	for _, r := range ticks {
 		status := cmp.Or(watch.TickStatus(&r), "-")
@@ -109,7 +109,7 @@ func rerunnableRows(ticks []pawl.JobRun) [][]string {
 			status += " " + relativeTime(r.RequestedAt)
 		}
 		rows = append(rows, []string{plan.Local(r.Tick), console.Field(r.Outcome), fmt.Sprint(r.Attempt), status,
-			console.Escape(watch.TickDetails(&r))})
+			console.Escape(j.TickDetails(&r))})
 	}
 	return rows
 }
