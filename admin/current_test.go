@@ -66,8 +66,8 @@ func TestOutageLeavesNoClaimAndNoAction(t *testing.T) {
 		s.backend.Break(errors.New("connection refused"))
 		s.lock("cart")
 		s.view(time.Minute, held, free)
-		s.wants("/", "main cannot be read. The last reading was at 00:03:02", "3 min1", "unknown since 00:03:02")
-		s.wants(held, "main cannot be read, so the state of stock is not known. The last reading was at 00:03:02")
+		s.wants("/", "main cannot be read. The last reading was at 12:03:02", "3 min1", "unknown since 12:03:02")
+		s.wants(held, "main cannot be read, so the state of stock is not known. The last reading was at 12:03:02")
 		s.wants(free, "the state of cart is not known")
 		for _, target := range []string{"/", held, free} {
 			s.lacks(target, "is stuck", "is held", "is free", "1 held", "Force-release", "pawl unlock", "data-since", "data-until")

@@ -75,7 +75,7 @@ func TestRerunsTheAttemptThatWasShown(t *testing.T) {
 		time.Sleep(time.Minute)
 		form := s.press("rerun", "no paper", "within seconds")
 		s.submit(form, "rerun", "refilled", asAnn, http.StatusSeeOther)
-		s.wants(reportPage, "Rerunof the tick 00:00:00, requested")
+		s.wants(reportPage, "Rerunof the tick 12:00:00, requested")
 		s.submit(form, "rerun", "", asAnn, http.StatusConflict)
 		time.Sleep(time.Minute)
 		s.submit(form, "rerun", "", asAnn, http.StatusConflict)

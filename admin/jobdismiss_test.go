@@ -20,19 +20,19 @@ func TestDismissedTickCanStillBeRerun(t *testing.T) {
 		defer s.hourly("report", failingAt(0, 0))()
 		time.Sleep(90 * time.Minute)
 		s.wants(reportPage, "pawl job --rerun --all report")
-		form := s.press("dismiss", "Dismiss a tick of report in main?", "00:00:00", "no paper", "no longer outstanding")
-		s.wants(s.submit(form, "dismiss", "billed by hand", asAnn, http.StatusSeeOther), "tick 00:00:00", "faileddismissed")
+		form := s.press("dismiss", "Dismiss a tick of report in main?", "12:00:00", "no paper", "no longer outstanding")
+		s.wants(s.submit(form, "dismiss", "billed by hand", asAnn, http.StatusSeeOther), "tick 12:00:00", "faileddismissed")
 		s.lacks(reportPage, "Outstanding", "dismiss?", "--all")
 		s.submit(form, "dismiss", "", asAnn, http.StatusConflict)
 		const logged = `dismiss a tick of a job" store=main name=report by=ann reason="billed by hand" ` +
-			`tick=2000-01-01T00:00:00.000Z attempt=1 err=<nil>`
+			`tick=1999-12-31T12:00:00.000-12:00 attempt=1 err=<nil>`
 		if !strings.Contains(s.log.String(), logged) {
 			t.Errorf("the log has: %s", &s.log)
 		}
 
 		s.submit(s.press("rerun"), "rerun", "", asAnn, http.StatusSeeOther)
 		time.Sleep(time.Minute)
-		s.wants(reportPage, "00:00:00succeeded2")
+		s.wants(reportPage, "12:00:00succeeded2")
 	})
 }
 
@@ -40,7 +40,7 @@ func TestDismissalAppliesOnlyToTheAttemptThatWasShown(t *testing.T) {
 	inShop(t, func(s *shop) {
 		defer s.hourly("report", failing)()
 		time.Sleep(time.Minute)
-		s.wants(reportPage, "pawl job --dismiss --tick 2000-01-01T00:00:00Z report")
+		s.wants(reportPage, "pawl job --dismiss --tick 1999-12-31T12:00:00-12:00 report")
 		form := s.press("dismiss", "stays failing")
 		s.change(s.locks.RerunTicks, pawl.TickSelection{All: true})
 		time.Sleep(time.Minute)
@@ -112,7 +112,7 @@ func TestTickOfAPauseIsRerunOnlyByItsOwnLink(t *testing.T) {
 
 		s.submit(s.press("rerun", "the job was paused"), "rerun", "", asAnn, http.StatusSeeOther)
 		time.Sleep(time.Minute)
-		s.wants(reportPage, "01:00:00succeeded")
+		s.wants(reportPage, "13:00:00succeeded")
 	})
 }
 

@@ -83,7 +83,7 @@ func TestOutageMakesJobsUnknown(t *testing.T) {
 		time.Sleep(55 * time.Minute)
 		s.backend.Break(errors.New("connection refused"))
 		time.Sleep(20 * time.Minute)
-		s.wants("/", "main cannot be read", "Rows in italics", "badnot knownit was failing at 00:55:00")
+		s.wants("/", "main cannot be read", "Rows in italics", "badnot knownit was failing at 12:55:00")
 		s.wants("/job?store=main&name=good", "the state of good is not known", "At that time it was ok", "Next tickin 5 min")
 		s.wantsMetrics(`pawl_job_last_success_timestamp_seconds{store="main",name="good"} 946684800`,
 			`pawl_store_jobs_unread{store="main"} 0`)

@@ -49,12 +49,12 @@ func TestHealthyJobWithOutstandingTicksIsFound(t *testing.T) {
 		defer s.hourly("report", failingAt(0, 0, 1))()
 		time.Sleep(150 * time.Minute)
 		s.wants("/", "1 job needs attention", "Backendreportok2last failure", "5 of 7 jobs, 1 with outstanding ticks. Show all")
-		s.wants(reportPage, "report is ok", "Outstanding2 ticks, the oldest 00:00:00", "01:00:00failedoutstandingno paper")
+		s.wants(reportPage, "report is ok", "Outstanding2 ticks, the oldest 12:00:00", "13:00:00failedoutstandingno paper")
 		s.wantsMetrics(`pawl_job_outstanding_ticks{store="main",name="report"} 2`, `pawl_job_failing{store="main",name="report"} 0`,
 			`pawl_job_outstanding_ticks{store="main",name="backup:0"} 0`)
 
 		s.change(s.locks.DismissTicks, pawl.TickSelection{Tick: tickAt(0)})
-		s.wants(reportPage, "Outstanding1 tick, 01:00:00", "00:00:00faileddismissedno paper")
+		s.wants(reportPage, "Outstanding1 tick, 13:00:00", "12:00:00faileddismissedno paper")
 		s.wantsMetrics(`pawl_job_outstanding_ticks{store="main",name="report"} 1`)
 
 		s.backend.Break(errors.New("connection refused"))
@@ -70,8 +70,8 @@ func TestTopOfThePageFollowsTheRerunOfAnOlderTick(t *testing.T) {
 		time.Sleep(90 * time.Minute)
 		stop()
 		s.change(s.locks.RerunTicks, pawl.TickSelection{Tick: tickAt(0)})
-		s.wants(reportPage, "Rerunof the tick 00:00:00, requested 3 s ago: a node starts it within seconds",
-			"00:00:00failedoutstanding, rerun requested 3 s agono paper")
+		s.wants(reportPage, "Rerunof the tick 12:00:00, requested 3 s ago: a node starts it within seconds",
+			"12:00:00failedoutstanding, rerun requested 3 s agono paper")
 		s.lacks(reportPage, "possible")
 
 		time.Sleep(95 * time.Second)
@@ -80,11 +80,11 @@ func TestTopOfThePageFollowsTheRerunOfAnOlderTick(t *testing.T) {
 		s.wants("/", "reportfailing2rerun requested 98 s ago; failed: no paper")
 
 		s.change(s.locks.RerunTicks, pawl.TickSelection{All: true})
-		s.wants(reportPage, "of the tick 00:00:00 and 1 more, requested 3 s ago")
+		s.wants(reportPage, "of the tick 12:00:00 and 1 more, requested 3 s ago")
 		defer s.hourly("report", fn)()
 		time.Sleep(3 * time.Minute)
-		s.wants(reportPage, "Runninga rerun for 3 min", "tick 00:00:00, attempt 2", "Outstanding2 ticks",
-			"Rerunof the tick 01:00:00, requested 3 min ago: a node starts it after the run in progress")
+		s.wants(reportPage, "Runninga rerun for 3 min", "tick 12:00:00, attempt 2", "Outstanding2 ticks",
+			"Rerunof the tick 13:00:00, requested 3 min ago: a node starts it after the run in progress")
 		s.wants("/", "rerun requested 3 min ago; a rerun started 3 min ago")
 
 		time.Sleep(8 * time.Minute)
@@ -103,7 +103,7 @@ func TestRequestForACronJobNeedsACallUntilItGetsOne(t *testing.T) {
 			time.Sleep(time.Hour)
 			call(hour)
 			time.Sleep(3 * time.Second)
-			s.wants(reportPage, "Rerunof the tick 00:00:00", "needs another call of its command between two ticks")
+			s.wants(reportPage, "Rerunof the tick 12:00:00", "needs another call of its command between two ticks")
 			s.wants("/", "ago, needs a call")
 		}
 		call(0)
@@ -118,7 +118,7 @@ func TestRequestedRepeatIsShown(t *testing.T) {
 		time.Sleep(time.Minute)
 		stop()
 		s.change(s.locks.RerunTicks, pawl.TickSelection{Tick: tickAt(0), Succeeded: true})
-		s.wants(reportPage, "Rerunof the tick 00:00:00", "00:00:00succeededrepeat requested 3 s ago")
+		s.wants(reportPage, "Rerunof the tick 12:00:00", "12:00:00succeededrepeat requested 3 s ago")
 		s.lacks(reportPage, "Outstanding", "deleted")
 		if body := s.get("/jobs.json"); !strings.Contains(body, `"outstanding_ticks":[]`) {
 			t.Errorf("jobs.json: %s", body)

@@ -151,6 +151,6 @@ func TestEndInAnOutageIsNotDated(t *testing.T) {
 		s.after("\r", "is not known")
 		lease.Unlock()
 		d.Break(nil)
-		s.after("", "≥6 s  after 00:00:06, ended", "!released")
+		s.after("", "≥6 s  after 12:00:06, ended", "!released")
 	})
 }
