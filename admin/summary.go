@@ -27,13 +27,14 @@ func (s *pageData) summary() g.Node {
 		kind += " stale"
 		out = append(out, el("div", s.notKnown(), s.lastKnownHolders()))
 	case r == nil && s.kind == overview && s.JobsNeedingAttention > 0 && s.Available() != "":
-		headline := el("span", class("warning"), text(s.jobTrouble()))
+		count := el("span", class("warning"), text(s.jobTrouble()))
 		if s.TroubledJobs > 0 {
 			kind += " hurts"
-			headline = el("em", text(s.jobTrouble()))
+			count = el("em", text(s.jobTrouble()))
 		}
-		out = append(out, el("div", el("h1", headline),
-			el("p", text(cmp.Or(s.Doubt(), "No lock is stuck in "+s.Available())))))
+		out = append(out, el("div", el("h1", count),
+			el("p", text(cmp.Or(s.Doubt(), "No lock is stuck in "+s.Available())),
+				when(s.countHeld() > 0, func() g.Node { return nodes{text(". "), s.heldAndWaiting()} }))))
 	case r == nil:
 		out = append(out, s.idleSummary()...)
 	default:
@@ -137,10 +138,6 @@ func (s *pageData) idleSummary() nodes {
 	if len(s.Failed()) > 0 || len(s.Backends) < len(s.Whole.Backends) {
 		in = " in " + s.Available()
 	}
-	held := 0
-	for _, n := range s.Counts {
-		held += n
-	}
 	switch failed := s.Failed(); {
 	case s.kind == oneLock:
 		return s.idleLockSummary()
@@ -153,15 +150,8 @@ func (s *pageData) idleSummary() nodes {
 		return say("No backend can be read"+s.lastReading(s.States[last].LastSuccess), "")
 	case s.Available() == "":
 		return say("Connecting to the backends", "")
-	case held > 0:
-		count, rest := fmt.Sprint(held, " held"), nodes{text(", nobody waits")}
-		if s.Doubt() != "" && !s.HasAllLocks() {
-			count, rest = "At least "+count, nil
-		}
-		if s.Waiting > 0 {
-			rest = nodes{text(fmt.Sprintf(", %d waiting, the longest for ", s.Waiting)), s.Ago(s.Queued)}
-		}
-		return say(cmp.Or(s.Doubt(), "Nothing is stuck"+in), count, rest...)
+	case s.countHeld() > 0:
+		return say(cmp.Or(s.Doubt(), "Nothing is stuck"+in), "", s.heldAndWaiting())
 	case s.Doubt() != "":
 		return say(s.Doubt(), "")
 	}
@@ -180,6 +170,25 @@ func (s *pageData) idleSummary() nodes {
 		return out
 	}
 	return append(out, el("div", el("p", text("To see one here, run")), el("pre", text(s.ExampleCommand()))))
+}
+
+func (s *pageData) countHeld() (held int) {
+	for _, n := range s.Counts {
+		held += n
+	}
+	return held
+}
+
+// heldAndWaiting counts the locks and their waiters.
+func (s *pageData) heldAndWaiting() g.Node {
+	count, rest := fmt.Sprint(s.countHeld(), " held"), nodes{text(", nobody waits")}
+	if s.Doubt() != "" && !s.HasAllLocks() {
+		count, rest = "At least "+count, nil
+	}
+	if s.Waiting > 0 {
+		rest = nodes{text(fmt.Sprintf(", %d waiting, the longest for ", s.Waiting)), s.Ago(s.Queued)}
+	}
+	return nodes{text(count), rest}
 }
 
 func headline(r *watch.Row) g.Node {

@@ -135,7 +135,7 @@ func TestOpenPagesEqualFreshOnes(t *testing.T) {
 
 	main.fail(nil)
 	leave()
-	compare("the backend is back, and the waiter has left", "Nothing is stuck<", "nobody waits")
+	compare("the backend is back, and the waiter has left", "No lock is stuck", "nobody waits")
 
 	main.free(stock)
 	var many []driver.Hold
@@ -150,7 +150,10 @@ func TestOpenPagesEqualFreshOnes(t *testing.T) {
 	for _, h := range held {
 		main.free(h)
 	}
-	compare("all are released", "Nothing is held")
+	if err := locks.DeleteJob(t.Context(), "report"); err != nil {
+		t.Fatal(err)
+	}
+	compare("all are released, and the job is deleted", "Nothing is held")
 }
 
 func TestUpdatesKeepSelectionFocusAndClick(t *testing.T) {

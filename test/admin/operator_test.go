@@ -163,7 +163,7 @@ func TestRedisIsFrozenAndStopped(t *testing.T) {
 			free.shows("h1", "cart is free")
 			job.shows("#answer", "report is paused", "Resume…")
 			job.lacks("cannot be read")
-			list.shows("#answer", "Nothing is stuck")
+			list.shows("#answer", "No lock is stuck in main. 1 held")
 			dialog.is("the dialog can be confirmed", canConfirm)
 		}
 		isUp()
