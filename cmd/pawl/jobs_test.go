@@ -64,7 +64,7 @@ func TestJobs(t *testing.T) {
 	s.prints("jobs --json rep", 0, `^\[\{"name":"report","state":"failing","failing":true,"overdue":false,"running":null,`+
 		`"last":\{"tick":"[^"]+","started":"[^"]+","duration_seconds":[^,]+,"node":"shop\\u001b\[2J \(pid \d+\)","attempt":1,`+
 		`"outcome":"failed","error":"no paper\\nstate: ok\\u202e"\},"last_success":null,"next":"[^"]+",`+
-		`"last_failure":\{.*\},"recent":\[\{.*\}\],"pause":null,.*"external":true,"rerunnable_ticks":\[\]\}\]$`)
+		`"last_failure":\{.*\},"recent":\[\{.*\}\],"pause":null,.*"external":true,"rerunnable_ticks":\[\],"outstanding":0,"dropped":null\}\]$`)
 	s.prints("job report", 2, `^state: +failing$`, `^  node: +shop\\x1b\[2J \(pid \d+\)$`,
 		`^  error: +no paper\\nstate: ok\\u202e$`)
 	s.prints("job --json backup", 0, `^\{"name":"backup","state":"ok",`)
