@@ -76,6 +76,9 @@ func (all examiners) want(t *testing.T, patterns ...string) {
 	reports := make([]string, len(all))
 	task.Each(all, len(all), func(i int, d driver.Examiner) {
 		for _, f := range d.Examine(t.Context(), time.Minute) {
+			if f.Check == "confirmation" && f.Level == driver.Warning { // It depends on the measured latency of a replica.
+				continue
+			}
 			reports[i] += fmt.Sprintf("%v %s: %s -> %s\n", f.Level, f.Check, varying.ReplaceAllString(f.Why, "…"), f.Remedy)
 		}
 	})

@@ -36,7 +36,12 @@ func withoutInfoInScripts(t *testing.T, s *redistest.Server) client {
 		if args[0] != "INFO" {
 			return s.Addr, ""
 		}
-		text := strings.TrimPrefix(s.Do(args...), "txt:")
+		info, err := s.Command(args...)
+		if err != nil { // The client's scan may go on while the test ends.
+			return "", "-ERR " + err.Error()
+		}
+		text, _ := info.ToString()
+		text = strings.TrimPrefix(text, "txt:")
 		return "", fmt.Sprintf("$%d\r\n%s", len(text), text)
 	})
 	c := redis.NewClient(&redis.Options{Addr: addr, Username: "app", Password: "sesame"})
