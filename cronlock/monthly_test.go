@@ -105,7 +105,7 @@ func TestJobRunsAtTheEndOfEachMonth(t *testing.T) {
 		defer cancel()
 		var ticks []string
 		locks.ScheduleOn("invoices", p).Run(ctx, func(ctx context.Context) error {
-			ticks = append(ticks, pawl.Tick(ctx).Format("Jan 2 15h"))
+			ticks = append(ticks, pawl.Tick(ctx).UTC().Format("Jan 2 15h"))
 			return nil
 		})
 		if got, want := strings.Join(ticks, ", "), "Jan 31 06h, Jan 31 18h, Feb 29 06h, Feb 29 18h"; got != want {

@@ -3,6 +3,7 @@ package cronlock_test
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/cronlock"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/memlock"
 )
 
@@ -132,4 +134,23 @@ func TestHistoryShowsExpressionAndZone(t *testing.T) {
 			}
 		})
 	}
+}
+
+// At 14:00 in the local zone, UTC has the next day.
+func TestRerunWorksOnTheDayOfTheFirstRun(t *testing.T) {
+	withMachines(t, "CRON_TZ="+testkit.FarZone+" 0 14 * * *", func(t *testing.T, m *machines) {
+		ctx, stop := context.WithTimeout(t.Context(), 4*time.Hour)
+		defer stop()
+		time.AfterFunc(3*time.Hour, func() { m.locks.RerunTicks(ctx, "report", pawl.TickSelection{All: true}) })
+
+		var days []string
+		quiet := m.locks.With(pawl.Options{Logger: slog.New(slog.DiscardHandler)})
+		quiet.ScheduleOn("report", m.plan).Run(ctx, func(ctx context.Context) error {
+			days = append(days, pawl.Tick(ctx).Format(time.DateOnly))
+			return errors.New("no paper")
+		})
+		if got := strings.Join(days, " "); got != "1999-12-31 1999-12-31" {
+			t.Errorf("the run and the rerun work on %s", got)
+		}
+	})
 }
