@@ -17,13 +17,15 @@ import (
 
 // exempt says why a function needs no case.
 var exempt = map[string]string{
-	"pawl.Job.RerunnableTicks":  "its receiver is a result of pawl, not an argument",
-	"pawl.Job.Recent":           "its receiver is a result of pawl, not an argument",
-	"pawl.Job.OutstandingTicks": "its receiver is a result of pawl, not an argument",
-	"fence.Refused":             "it reads no string of the lease",
-	"fence.WithLease":           "the lease stays the caller's, as any value of a context does",
-	"fence.WithSharedLease":     "the lease stays the caller's, as any value of a context does",
-	"fence/sqltx.Dialect.Place": "it may return its argument, as strings.ReplaceAll does",
+	"pawl.Job.RerunnableTicks":     "its receiver is a result of pawl, not an argument",
+	"pawl.Job.Recent":              "its receiver is a result of pawl, not an argument",
+	"pawl.Job.RerunnableTick":      "its receiver is a result of pawl, not an argument",
+	"pawl.Job.AllOutstandingTicks": "its receiver is a result of pawl, not an argument",
+	"pawl.Job.OutstandingTicks":    "its receiver is a result of pawl, not an argument",
+	"fence.Refused":                "it reads no string of the lease",
+	"fence.WithLease":              "the lease stays the caller's, as any value of a context does",
+	"fence.WithSharedLease":        "the lease stays the caller's, as any value of a context does",
+	"fence/sqltx.Dialect.Place":    "it may return its argument, as strings.ReplaceAll does",
 }
 
 func TestEveryFunctionWithTextHasACase(t *testing.T) {
