@@ -306,6 +306,22 @@ func TestRecordOfARerunOutlastsItsRequest(t *testing.T) {
 	}
 }
 
+func TestOnlyARunThatMayServeARequestHasALongerRecord(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		o := pawl.ScheduleOptions{Retries: 1}
+		f.call(o, 0, failJob)
+		f.start(o, failJob)
+		f.until("1m")
+		f.rerunAll()
+		f.until("2m")
+		for claim, isLonger := range map[string]bool{"": false, "rerun-2@": false, "rerun-3@": true} {
+			record, err := f.backend.Result(t.Context(), "job@"+claim+"2000-01-01T00:00:00Z")
+			wantIs(t, err, nil)
+			want(t, "the record "+claim+" lasts a day longer", record.Remaining > 31*time.Hour, isLonger)
+		}
+	})
+}
+
 func TestScatteredRerunsCostNoLongSeries(t *testing.T) {
 	withFleet(t, func(t *testing.T, f *fleet) {
 		p := plan.Every(time.Minute)

@@ -101,7 +101,7 @@ func (o *actionFlags) awaitReruns(ctx context.Context, out io.Writer, g *cmdkit.
 		return jobFailure(t, unreadable)
 	case len(w.dropped) > 0:
 		return &exit.Failure{Code: exitRerunFailed, Text: summary + ", but dropped ticks were not rerun",
-			Hint: "Do their work in another way, or accept their loss. Then repeat this command with --dismiss --all instead of --rerun."}
+			Hint: "Do their work in another way, or accept their loss. --dismiss --all then dismisses them, and any outstanding tick."}
 	case len(w.failures) > 0:
 		return &exit.Failure{Code: exitRerunFailed, Text: summary}
 	}
