@@ -8,7 +8,7 @@ require (
 	github.com/aws/aws-sdk-go-v2/credentials v1.22.9
 	github.com/aws/aws-sdk-go-v2/service/s3 v1.119.8
 	github.com/aws/smithy-go v1.35.0
-	github.com/pawl-lock/pawl v0.0.0-20270110080037-473b8832a60d
+	github.com/pawl-lock/pawl v0.0.0-20270110082158-e09e87d47d4d
 )
 
 require (
