@@ -9,6 +9,7 @@ require (
 	github.com/pawl-lock/pawl/redislock/goredis v0.0.0
 	github.com/pawl-lock/pawl/sqllock v0.0.0
 	github.com/redis/go-redis/v9 v9.24.1
+	golang.org/x/sync v0.25.0
 	modernc.org/sqlite v1.64.0
 )
 
@@ -26,7 +27,6 @@ require (
 	github.com/redis/rueidis v1.0.80 // indirect
 	github.com/remyoudompheng/bigfft v0.0.0-20230129092748-24d4a6f8daec // indirect
 	go.uber.org/atomic v1.12.0 // indirect
-	golang.org/x/sync v0.25.0 // indirect
 	golang.org/x/sys v0.51.0 // indirect
 	golang.org/x/text v0.45.0 // indirect
 	modernc.org/libc v1.80.1 // indirect
