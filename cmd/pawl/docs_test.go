@@ -49,7 +49,7 @@ func blocks(page, language string) (code []string) {
 
 // excerpt matches a block that is copied from a file of the repository, where it is compiled and tested. It may be a part
 // of a function's body, without the first tab of each line.
-var excerpt = regexp.MustCompile("(?sm)^<!-- from: (\\S+) -->\n```go\n(.*?)^```$")
+var excerpt = regexp.MustCompile("(?sm)^<!-- from: (\\S+) -->\n```(?:go|java)\n(.*?)^```$")
 
 func TestExcerptsMatchTheirSource(t *testing.T) {
 	t.Parallel()

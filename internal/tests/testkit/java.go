@@ -10,8 +10,8 @@ import (
 // JavaPeer is the compiled Peer.java of an interoperation test.
 type JavaPeer struct{ dir, classpath string }
 
-// BuildJavaPeer compiles Peer.java in the current directory against the dependencies of the pom.xml beside it. Maven
-// downloads them into the user's repository. Call Remove when the tests have ended.
+// BuildJavaPeer compiles Peer.java and the classes that it uses in the current directory, against the dependencies of the
+// pom.xml there. Maven downloads those into the user's repository. Call Remove when the tests have ended.
 func BuildJavaPeer() (*JavaPeer, error) {
 	dir, err := os.MkdirTemp("", "javapeer")
 	if err != nil {
@@ -44,7 +44,7 @@ func (p *JavaPeer) build() error {
 		return err
 	}
 	p.classpath = p.dir + string(os.PathListSeparator) + string(jars)
-	return run("javac", "--release", "25", "-cp", p.classpath, "-d", p.dir, "Peer.java")
+	return run("javac", "--release", "25", "-cp", p.classpath, "-sourcepath", ".", "-d", p.dir, "Peer.java")
 }
 
 // Command returns the command that runs the peer with args, in a small JVM.
