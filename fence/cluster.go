@@ -45,16 +45,20 @@ func findCluster(ctx context.Context, db sqltx.Conn) (cluster, error) {
 
 // claimAndRunInGroup is claimAndRun with the savepoint of Whole before the claim. Group Replication rolls back a claim that
 // conflicts with another member's commit, and never reports that if the next statement is SAVEPOINT.
-func (t knownTable) claimAndRunInGroup(ctx context.Context, tx sqltx.Tx, l *pawl.Lease, work func() error) error {
-	// The savepoint detects a rollback only if InnoDB is already part of the transaction. The probe ensures that, and
+func (t knownTable) claimAndRunInGroup(ctx context.Context, tx sqltx.Tx, leases pawl.Leases, work func() error) error {
+	// The savepoint detects a rollback only if InnoDB is already part of the transaction. The query ensures that, and
 	// must take no snapshot. So it reads no row, and has NOW(): a query cache takes one for each query that it may store.
-	if err := t.probe(ctx, tx, "1 = 0 AND NOW() IS NULL"); err != nil {
-		return fmt.Errorf("fence: claim %q: %w", l.Name(), err)
+	table, err := t.quoted()
+	if err == nil {
+		err = tx.Row(ctx, "SELECT COUNT(*) FROM "+table+" WHERE 1 = 0 AND NOW() IS NULL", nil, new(int))
+	}
+	if err != nil {
+		return fmt.Errorf("fence: claim %s: %w", quotedNames(leases), err)
 	}
 
 	var claimErr error
-	err := sqltx.Whole(ctx, t.Dialect, tx, func() error {
-		claimErr = t.claimFirst(ctx, tx, l)
+	err = sqltx.Whole(ctx, t.Dialect, tx, func() error {
+		claimErr = t.claimFirst(ctx, tx, leases)
 		if claimErr != nil {
 			return claimErr
 		}
@@ -68,14 +72,14 @@ func (t knownTable) claimAndRunInGroup(ctx context.Context, tx sqltx.Tx, l *pawl
 
 // keepOnlyClaim undoes the work of a function that has failed with workErr, so that the claim can be committed alone. If it
 // returns an error, the transaction must be rolled back, and that error is the attempt's.
-func (t knownTable) keepOnlyClaim(ctx context.Context, tx sqltx.Tx, l *pawl.Lease, workErr error) error {
+func (t knownTable) keepOnlyClaim(ctx context.Context, tx sqltx.Tx, leases pawl.Leases, workErr error) error {
 	if isConflict(workErr) {
 		return workErr
 	}
 
 	_, err := tx.Exec(ctx, "ROLLBACK TO SAVEPOINT pawl_work") // that of sqltx.Whole
-	if err == nil && t.cluster == group {                     // There the claim has been undone too.
-		err = t.claim(ctx, tableClaim{tx: tx, pool: t.pool, resource: l.Name()}, l)
+	if err == nil && t.cluster == group {                     // There the claims have been undone too.
+		err = t.claimEach(ctx, tableClaim{tx: tx}, leases)
 	}
 
 	const notInEngine = 1181 // Group Replication has rolled the transaction back, for another member's claim.
@@ -83,7 +87,7 @@ func (t knownTable) keepOnlyClaim(ctx context.Context, tx sqltx.Tx, l *pawl.Leas
 	case err == nil, isConflict(err):
 		return err
 	case sqlerr.Of(err).MySQL == notInEngine:
-		return fmt.Errorf("fence: %q: %w: %w", l.Name(), ErrReadFirst, err)
+		return fmt.Errorf("fence: %s: %w: %w", quotedNames(leases), ErrReadFirst, err)
 	case errors.Is(err, ErrStale):
 		return errors.Join(workErr, err)
 	case ctx.Err() != nil, errors.Is(err, sql.ErrTxDone), sqltx.Answered(err):

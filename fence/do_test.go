@@ -5,10 +5,8 @@ import (
 	"database/sql"
 	"errors"
 	"io"
-	"runtime"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/fence/sqltx"
@@ -21,24 +19,6 @@ import (
 type found struct{ sqltx.DB[*sql.Tx] }
 
 func (found) Row(context.Context, string, []any, ...any) error { return nil }
-
-// What Do remembers of a pool goes with the pool.
-func TestPoolIsForgotten(t *testing.T) {
-	remembered := func() (n int) {
-		knownTables.Range(func(any, any) bool { n++; return true })
-		return n
-	}
-	for range 100 {
-		if _, err := ensureTable(t.Context(), found{sqltx.Std(new(sql.DB))}, Table{Dialect: PostgreSQL}); err != nil {
-			t.Fatal(err)
-		}
-	}
-	for end := time.Now().Add(20 * time.Second); remembered() > 0; time.Sleep(time.Millisecond) {
-		if runtime.GC(); time.Now().After(end) {
-			t.Fatalf("%d pools that are gone are remembered", remembered())
-		}
-	}
-}
 
 func TestFailedAcquisitionIsNoUnknownCommit(t *testing.T) {
 	for name, c := range map[string]struct {

@@ -6,8 +6,8 @@
 // largest token that it has seen: its high-water mark. To claim a resource is to check a token against the high-water
 // mark and raise the mark to it.
 //
-// [Do] does all of this for work in a SQL database: it acquires the lock, claims the resource in a transaction, runs
-// the work and commits both together. The other guards are [Table] for a SQL transaction of your own, [Gate] inside a
+// [Do] does all of this for work in a SQL database: it acquires one lock or several, claims their resources in a
+// transaction, runs the work and commits both together. The other guards are [Table] for a SQL transaction of your own, [Gate] inside a
 // process, [Transport] and [Handler] between an HTTP client and server, and package redislock/redisfence for Redis.
 // Package guardtest is the conformance suite for all of them and for guards of your own.
 //

@@ -79,7 +79,7 @@ const maxResource = 1024
 // On PostgreSQL, Claim limits how long tx may be idle from then on, unless the caller has: see [Table.Idle].
 //
 // A holder that runs several transactions must claim in each. A transaction under several locks claims each resource
-// with its own lease, before any other read.
+// with its own lease, before any other read, and in the order of their names, as [Do] does.
 func (t Table) Claim(ctx context.Context, tx *sql.Tx, resource string, l Lease) error {
 	return t.claimStd(ctx, tx, resource, l, asWriter)
 }
@@ -102,7 +102,7 @@ func (t Table) claimStd(ctx context.Context, tx *sql.Tx, resource string, l Leas
 // [sqltx.StdConn].
 func (t Table) ClaimIn(ctx context.Context, tx sqltx.Conn, resource string, l Lease, shared bool) error {
 	if tx == nil {
-		return fmt.Errorf("fence: %q: no transaction", resource)
+		return fmt.Errorf("fence: %q: no transaction: %w", resource, pawl.ErrInvalid)
 	}
 	return t.claim(ctx, tableClaim{tx: tx, resource: strings.Clone(resource), shared: shared}, l)
 }
@@ -147,7 +147,7 @@ func checkResource(r string) error {
 func (t Table) quoted() (string, error) {
 	name, err := t.Dialect.Table(cmp.Or(t.Name, defaultTable))
 	if err != nil {
-		return "", fmt.Errorf("fence: %w", err)
+		return "", fmt.Errorf("fence: %w: %w", err, pawl.ErrInvalid)
 	}
 	return name, nil
 }

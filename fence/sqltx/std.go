@@ -9,7 +9,7 @@ import (
 	"weak"
 )
 
-// Std adapts a pool of database/sql.
+// Std adapts a pool of database/sql. If db is nil, so is the result, for which fence and record return ErrInvalid.
 func Std(db *sql.DB) DB[*sql.Tx] {
 	return Wrap(db, db.BeginTx, func(tx *sql.Tx) *sql.Tx { return tx })
 }
@@ -19,6 +19,9 @@ func Std(db *sql.DB) DB[*sql.Tx] {
 //
 //	pool := sqltx.Wrap(db.DB, db.BeginTxx, func(tx *sqlx.Tx) *sql.Tx { return tx.Tx })
 func Wrap[T any](db *sql.DB, begin func(context.Context, *sql.TxOptions) (T, error), unwrap func(T) *sql.Tx) DB[T] {
+	if db == nil {
+		return nil
+	}
 	return stdDB[T]{stdConn{db}, db, begin, unwrap}
 }
 
