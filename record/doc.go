@@ -1,11 +1,11 @@
 // Package record commits a piece of work together with the record that it was done, in the caller's own SQL database,
-// so that a request takes effect exactly once however often it is sent. [OnceInTx] runs the work, and a [Table] stores
-// the records.
+// so that a request takes effect exactly once however often it is sent. [OnceInTx] runs the work, [OnceFenced] also
+// holds a lock on the data and fences it, and a [Table] stores the records.
 //
 // pawl.Once is for work of any kind. It stores its record in the lock backend, separately from the work, so the work
 // runs again if the process dies between the two. OnceInTx writes the record in the transaction of the work.
 //
-//	order, err := record.OnceInTx(ctx, locks, db, records, "order:"+requestID, 24*time.Hour,
+//	order, err := record.OnceInTx(ctx, locks, db, record.Table{}, "order:"+requestID, 24*time.Hour,
 //		func(ctx context.Context, tx *sql.Tx) (Order, error) {
 //			return insertOrder(ctx, tx, cart)
 //		})

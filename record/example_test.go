@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl"
-	"github.com/pawl-lock/pawl/fence"
 	"github.com/pawl-lock/pawl/record"
 )
 
@@ -19,9 +18,8 @@ var (
 // An order is inserted once, however often its request is sent. Every caller gets its ID.
 func Example() {
 	ctx, requestID := context.Background(), "7f3a"
-	records := record.Table{Dialect: fence.PostgreSQL} // A migration runs records.CreateTable.
 
-	id, err := record.OnceInTx(ctx, locks, db, records, "order:"+requestID, 24*time.Hour,
+	id, err := record.OnceInTx(ctx, locks, db, record.Table{}, "order:"+requestID, 24*time.Hour,
 		func(ctx context.Context, tx *sql.Tx) (id int64, err error) {
 			err = tx.QueryRowContext(ctx, "INSERT INTO orders (item) VALUES ($1) RETURNING id", "1001").Scan(&id)
 			return id, err

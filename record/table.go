@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/fence"
 	"github.com/pawl-lock/pawl/fence/sqltx"
 	"github.com/pawl-lock/pawl/internal/drivers/sqlkit"
@@ -14,8 +15,11 @@ import (
 
 // Table stores the records in the database that the work changes. It is plain data and safe for concurrent use. It
 // needs the privileges SELECT, INSERT, UPDATE and DELETE.
+//
+// The zero Table is pawl_once in any dialect. The first [OnceInTx] with a pool creates the table if it is missing, as
+// [fence.Do] creates its own: it returns [pawl.ErrInvalid] instead of creating one that would do harm, and says how to go on.
 type Table struct {
-	Dialect fence.Dialect // required
+	Dialect fence.Dialect // required by CreateTable; the other calls detect it
 
 	// Name is "table" or "schema.table", of letters, digits and underscores. Default: "pawl_once".
 	//
@@ -26,7 +30,10 @@ type Table struct {
 	Isolation sql.IsolationLevel // of the transactions. Default: the database's
 }
 
-const maxKey = 1024 // bytes, on every database
+const (
+	defaultTable = "pawl_once"
+	maxKey       = 1024 // bytes, on every database
+)
 
 // CreateTable returns the statement that creates the table if it does not exist, for use in a migration. It sets no
 // privileges, so on Supabase, revoke those of anon and authenticated, as the output of pawl schema does.
@@ -52,6 +59,56 @@ func (t Table) CreateTable() (string, error) {
 	return fmt.Sprintf(create, name, key, number, text, value, tail), nil
 }
 
+// knownTables has the dialect of each table that exists.
+var knownTables sqlkit.KnownTables[fence.Dialect]
+
+// ensure creates the table if it is missing, and returns its dialect.
+func (t Table) ensure(ctx context.Context, db sqltx.Conn) (fence.Dialect, error) {
+	t, err := t.withDialect(ctx, db)
+	if err != nil {
+		return 0, err
+	}
+	create, err := t.CreateTable()
+	if err != nil {
+		return 0, err
+	}
+
+	set := sqlkit.TableSet{
+		Dialect:   t.Dialect,
+		Tables:    []sqlkit.Table{sqlkit.NamedTable(cmp.Or(t.Name, defaultTable), create)},
+		Columns:   []string{"name", "ends", "run", "result"},
+		Naming:    `in record.Table.Name as "schema.table"`,
+		Migration: sqlkit.SchemaCommand(t.Dialect, "record", t.Name),
+	}
+	if err := set.Ensure(ctx, db, "records", "SELECT, INSERT, UPDATE and DELETE"); err != nil {
+		return 0, fmt.Errorf("record: %w", err)
+	}
+	return t.Dialect, nil
+}
+
+// withDialect returns t with the dialect of db, unless t has one.
+func (t Table) withDialect(ctx context.Context, db sqltx.Conn) (_ Table, err error) {
+	if t.Dialect != 0 {
+		return t, nil
+	}
+	t.Dialect, err = sqltx.Find(ctx, db)
+	if err != nil {
+		return t, fmt.Errorf("record: detect the SQL dialect: %w", err)
+	}
+	return t, nil
+}
+
+// hasIsolation reports whether the database can begin a transaction at the level t.Isolation.
+func (t Table) hasIsolation() bool {
+	switch t.Isolation {
+	case sql.LevelDefault, sql.LevelReadUncommitted, sql.LevelReadCommitted, sql.LevelRepeatableRead, sql.LevelSerializable:
+		return true
+	case sql.LevelSnapshot:
+		return t.Dialect != fence.MySQL
+	}
+	return t.Dialect == fence.SQLite // Its drivers ignore the level.
+}
+
 const (
 	retention  = time.Hour // how long an expired record stays in the table
 	sweepBatch = 100
@@ -68,6 +125,13 @@ func (t Table) Sweep(ctx context.Context, db *sql.DB) (int64, error) {
 
 // SweepIn is [Table.Sweep] for a pool of another client library.
 func (t Table) SweepIn(ctx context.Context, db sqltx.Conn) (int64, error) {
+	if db == nil {
+		return 0, fmt.Errorf("record: Sweep without a database: %w", pawl.ErrInvalid)
+	}
+	t, err := t.withDialect(ctx, db)
+	if err != nil {
+		return 0, err
+	}
 	name, err := t.quoted()
 	if err != nil {
 		return 0, err
@@ -116,9 +180,9 @@ func (t Table) now() string {
 }
 
 func (t Table) quoted() (string, error) {
-	name, err := t.Dialect.Table(cmp.Or(t.Name, "pawl_once"))
+	name, err := t.Dialect.Table(cmp.Or(t.Name, defaultTable))
 	if err != nil {
-		return "", fmt.Errorf("record: %w", err)
+		return "", fmt.Errorf("record: %w: %w", err, pawl.ErrInvalid)
 	}
 	return name, nil
 }

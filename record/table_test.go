@@ -3,11 +3,14 @@ package record_test
 import (
 	"context"
 	"database/sql"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/fence"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/record"
 )
 
@@ -38,24 +41,26 @@ func TestCreateTable(t *testing.T) {
 }
 
 func TestTableRefusesWhatCannotWork(t *testing.T) {
+	_, err := record.Table{}.CreateTable()
+	testkit.WantClass(t, "CreateTable without a dialect", err, pawl.ErrInvalid, "Dialect is missing")
+	_, err = record.Table{}.Sweep(t.Context(), nil)
+	testkit.WantClass(t, "Sweep without a database", err, pawl.ErrInvalid, "without a database")
+
 	for _, c := range []struct {
 		t    record.Table
 		want string
 	}{
-		{record.Table{}, "Dialect is missing"},
 		{record.Table{Dialect: 9}, "Dialect is missing"},
 		{record.Table{Dialect: fence.SQLite, Name: `x"; DROP TABLE orders; --`}, "table name"},
 		{record.Table{Dialect: fence.SQLite, Name: "a.b.c"}, "table name"},
 		{record.Table{Dialect: fence.SQLite, Name: strings.Repeat("a", 64)}, "table name"},
 	} {
 		_, create := c.t.CreateTable()
-		_, sweep := c.t.Sweep(t.Context(), nil)
+		_, sweep := c.t.Sweep(t.Context(), new(sql.DB))
 		_, once := record.OnceInTx(t.Context(), nil, new(sql.DB), c.t, "k", time.Hour,
 			func(context.Context, *sql.Tx) (int, error) { return 0, nil })
 		for _, err := range []error{create, sweep, once} {
-			if err == nil || !strings.Contains(err.Error(), c.want) {
-				t.Errorf("%+v: got %v, want %q", c.t, err, c.want)
-			}
+			testkit.WantClass(t, fmt.Sprintf("%+v", c.t), err, pawl.ErrInvalid, c.want)
 		}
 	}
 }

@@ -1,4 +1,5 @@
-// Package pgxfence is [fence.Do], the claims of [fence.Table], and [record.OnceInTx] on pgx's own pools and transactions.
+// Package pgxfence is [fence.Do], the claims of [fence.Table], [record.OnceInTx] and [record.OnceFenced] on pgx's own pools and
+// transactions.
 //
 //	err := pgxfence.Do(ctx, pool, locks.Mutex("stock:1001"), func(ctx context.Context, tx pgx.Tx) error {
 //		_, err := tx.Exec(ctx, "UPDATE stock SET n = n - 1 WHERE item = 1001")
@@ -29,10 +30,7 @@ import (
 )
 
 // Do is [fence.Do] on a pool of pgx. For a table with another name, call [fence.DoIn] with the result of [Pool].
-func Do(ctx context.Context, pool *pgxpool.Pool, lock *pawl.Mutex, f func(ctx context.Context, tx pgx.Tx) error) error {
-	if pool == nil {
-		return fmt.Errorf("pgxfence: Do without a pool: %w", pawl.ErrInvalid)
-	}
+func Do(ctx context.Context, pool *pgxpool.Pool, lock fence.Lock, f func(ctx context.Context, tx pgx.Tx) error) error {
 	return fence.DoIn(ctx, Pool(pool), fence.Table{Dialect: fence.PostgreSQL}, lock, f)
 }
 
@@ -60,14 +58,17 @@ func connOf(tx pgx.Tx) sqltx.Conn {
 // OnceInTx is [record.OnceInTx] on a pool of pgx.
 func OnceInTx[T any](ctx context.Context, locks *pawl.Client, pool *pgxpool.Pool, t record.Table, key string,
 	window time.Duration, fn func(ctx context.Context, tx pgx.Tx) (T, error)) (T, error) {
-	if pool == nil {
-		var zero T
-		return zero, fmt.Errorf("pgxfence: OnceInTx without a pool: %w", pawl.ErrInvalid)
-	}
 	return record.OnceIn(ctx, locks, Pool(pool), t, key, window, fn)
 }
 
-// Pool adapts a pool of pgx for [fence.DoIn] and [record.OnceIn]. If p is nil, they return [pawl.ErrInvalid].
+// OnceFenced is [record.OnceFenced] on a pool of pgx. For other tables, call [record.OnceFencedIn] with the result of [Pool].
+func OnceFenced[T any](ctx context.Context, pool *pgxpool.Pool, lock fence.Lock, key string, window time.Duration,
+	fn func(ctx context.Context, tx pgx.Tx) (T, error)) (T, error) {
+	return record.OnceFencedIn(ctx, Pool(pool), record.Table{}, fence.Table{}, lock, key, window, fn)
+}
+
+// Pool adapts a pool of pgx for [fence.DoIn], [record.OnceIn] and [record.OnceFencedIn]. If p is nil, they return
+// [pawl.ErrInvalid].
 func Pool(p *pgxpool.Pool) sqltx.DB[pgx.Tx] {
 	if p == nil {
 		return nil

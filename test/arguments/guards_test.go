@@ -199,6 +199,13 @@ var sqlCases = cases{
 		db := sqltx.Std(c.sqlite())
 		c.must(record.OnceIn(c.ctx, nil, db, c.records(fence.SQLite), c.temporary("key"), time.Hour, c.insert))
 	},
+	"record.OnceFenced": func(c *caller) {
+		c.must(record.OnceFenced(c.ctx, c.sqlite(), c.locks.Mutex("stock"), c.temporary("key"), time.Hour, c.insert))
+	},
+	"record.OnceFencedIn": func(c *caller) {
+		db, records, marks := sqltx.Std(c.sqlite()), c.records(fence.SQLite), c.marks(fence.SQLite)
+		c.must(record.OnceFencedIn(c.ctx, db, records, marks, c.locks.Mutex("stock"), c.temporary("key"), time.Hour, c.insert))
+	},
 	"fence.Table.CreateTable":   func(c *caller) { c.must(c.marks(fence.SQLite).CreateTable()) },
 	"record.Table.CreateTable":  func(c *caller) { c.must(c.records(fence.SQLite).CreateTable()) },
 	"record.Table.Sweep":        func(c *caller) { c.must(c.records(fence.SQLite).Sweep(c.ctx, c.sqlite())) },

@@ -117,6 +117,10 @@ func pgxCase(claim func(context.Context, pgx.Tx, fence.Table, string, fence.Leas
 var pgxCases = cases{
 	"sqllock/pgxfence.Claim":       pgxCase(pgxfence.Claim),
 	"sqllock/pgxfence.ClaimShared": pgxCase(pgxfence.ClaimShared),
+	"sqllock/pgxfence.OnceFenced": func(c *caller) {
+		insert := func(context.Context, pgx.Tx) (int, error) { return 1, nil }
+		c.must(pgxfence.OnceFenced(c.ctx, c.postgres(), c.locks.Mutex("stock"), c.temporary("key"), time.Hour, insert))
+	},
 	"sqllock/pgxfence.OnceInTx": func(c *caller) {
 		insert := func(ctx context.Context, _ pgx.Tx) (int, error) { return 1, c.work(ctx) }
 		table := c.records(fence.PostgreSQL)

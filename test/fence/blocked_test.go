@@ -36,7 +36,7 @@ func (d *database) newReplica(t *testing.T, parameters string) replica {
 	t.Cleanup(func() { db.Close() })
 	db.SetMaxOpenConns(replicaPool)
 	r := replica{&database{DB: db, Table: d.Table}, sqltx.Std(db), newLocks(t)}
-	must(t, r.do(t.Context(), uniqueName(), noWork)) // The first call examines the server.
+	must(t, r.onceFenced(t.Context(), uniqueName(), noWork)) // The first call examines the server and both tables.
 	return r
 }
 
@@ -50,6 +50,18 @@ func noWork(context.Context, *sql.Tx) error { return nil }
 
 func (r replica) do(ctx context.Context, name string, f work) error {
 	return fence.DoIn(ctx, r.pool, fence.Table{}, r.locks.Mutex(name), f)
+}
+
+// doAll claims a free name first.
+func (r replica) doAll(ctx context.Context, name string, f work) error {
+	return fence.DoIn(ctx, r.pool, fence.Table{}, pawl.All(r.locks.Mutex("a "+name), r.locks.Mutex(name)), f)
+}
+
+// onceFenced has a lock that nobody has claimed, so it waits for the record.
+func (r replica) onceFenced(ctx context.Context, key string, f work) error {
+	_, err := record.OnceFencedIn(ctx, r.pool, record.Table{Dialect: r.Dialect}, fence.Table{}, r.locks.Mutex("data of "+key), key,
+		time.Millisecond, func(ctx context.Context, tx *sql.Tx) (bool, error) { return true, f(ctx, tx) })
+	return err
 }
 
 func (r replica) claim(ctx context.Context, name string, f work) error {
@@ -68,7 +80,7 @@ func (r replica) once(ctx context.Context, key string, f work) error {
 	return err
 }
 
-// claimInOnce sells an item for a new request, as the manual's recipe does.
+// claimInOnce sells an item for a new request.
 func (r replica) claimInOnce(ctx context.Context, name string, f work) error {
 	return r.once(ctx, uniqueName(), func(ctx context.Context, tx *sql.Tx) error {
 		if err := r.Claim(ctx, tx, name, hold("next", 2)); err != nil {
@@ -87,6 +99,8 @@ type rowCall struct {
 
 var rowCalls = []rowCall{
 	{"Do", replica.do, 1, "BEGIN INSERT SAVEPOINT RELEASE"},
+	{"Do with All", replica.doAll, 1, "BEGIN INSERT INSERT SAVEPOINT RELEASE"},
+	{"OnceFenced", replica.onceFenced, 1, "read BEGIN INSERT SAVEPOINT SELECT RELEASE INSERT"},
 	{"Claim", replica.claim, replicaPool, "BEGIN INSERT SELECT UPDATE"},
 	{"OnceInTx", replica.once, replicaPool, "read BEGIN SAVEPOINT RELEASE INSERT"},
 	{"Claim in OnceInTx", replica.claimInOnce, replicaPool, "read BEGIN SAVEPOINT RELEASE INSERT"},

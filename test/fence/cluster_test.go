@@ -10,12 +10,15 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
+	"time"
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/fence"
 	"github.com/pawl-lock/pawl/fence/sqltx"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
+	"github.com/pawl-lock/pawl/record"
 	"github.com/pawl-lock/pawl/sqllock/sqltest"
 )
 
@@ -142,6 +145,28 @@ func TestMariaDBMemberChecksTheClaimOfAFailedFunction(t *testing.T) {
 		t.Errorf("%sgot %v and a balance of %d", testkit.ViolationIf(n != 0), err, n)
 	}
 	wantStatements(t, sqltx.Std(second.DB), statements)
+
+	// The same holds for the last of several names, and the failure is not recorded.
+	first.exec(t, "INSERT INTO stock VALUES ('payer', 0)")
+	testkit.Eventually(t, "the second member has the payer", func() bool { return second.stock(t, "payer") == 0 })
+	deposit := sync.OnceFunc(func() { claimAndDeposit("payer", 1, 50) })
+	transfer := func(amount int) (int, error) {
+		both := pawl.All(locks.Mutex("payee"), locks.Mutex("payer"))
+		return record.OnceFenced(t.Context(), second.DB, both, "transfer", time.Hour, func(ctx context.Context, tx *sql.Tx) (int, error) {
+			balance, err := second.left(ctx, tx, "payer")
+			if err != nil || balance >= amount {
+				return balance, err
+			}
+			deposit()
+			return 0, fmt.Errorf("%w: %d", insufficient, balance)
+		})
+	}
+	if _, err := transfer(100); fmt.Sprint(err) != "insufficient funds: 50" {
+		t.Errorf("%sthe transfer of 100: %v", testkit.ViolationIf(err == nil || errors.Is(err, insufficient)), err)
+	}
+	if balance, err := transfer(50); err != nil || balance != 50 {
+		t.Errorf("%sthe transfer of 50: got %d and %v", testkit.ViolationIf(err == nil), balance, err)
+	}
 }
 
 // Do examines a pool once, on any of its sessions. That one may have turned replication off for itself.

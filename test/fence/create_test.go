@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
@@ -18,6 +19,7 @@ import (
 	"github.com/pawl-lock/pawl/fence/sqltx"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/memlock"
+	"github.com/pawl-lock/pawl/record"
 	"github.com/pawl-lock/pawl/sqllock"
 	"github.com/pawl-lock/pawl/sqllock/sqltest"
 	"github.com/pawl-lock/pawl/sqllock/tables"
@@ -60,6 +62,15 @@ var creators = map[string]creator{
 			return fence.Table{Name: table}.Do(ctx, db, locks.Mutex(rand.Text()), func(context.Context, *sql.Tx) error { return nil })
 		},
 		printed: func(d sqltx.Dialect) (string, error) { return fence.Table{Dialect: d}.CreateTable() },
+	},
+	"record": {
+		table: "pawl_once", command: "record",
+		use: func(ctx context.Context, db *sql.DB, _ sqltx.Dialect, table string) error {
+			_, err := record.OnceInTx(ctx, nil, db, record.Table{Name: table}, rand.Text(), time.Hour,
+				func(context.Context, *sql.Tx) (int, error) { return 1, nil })
+			return err
+		},
+		printed: func(d sqltx.Dialect) (string, error) { return record.Table{Dialect: d}.CreateTable() },
 	},
 	"shared table": {
 		table: "distributed_lock",
@@ -339,7 +350,7 @@ func TestBinaryLogOfStatements(t *testing.T) {
 	args := []string{"--log-bin=binlog", "--server-id=1", "--binlog-format=STATEMENT"}
 	eachCreator(t, sqltx.MySQL, args, func(t *testing.T, s site) {
 		s.exec("CREATE USER app IDENTIFIED BY 'sesame-open'", "GRANT CREATE, SELECT, INSERT, UPDATE, DELETE ON pawl.* TO app")
-		if s.command == "fence" { // A replica applies its claims.
+		if s.command == "fence" || s.command == "record" { // A replica applies their claims and records.
 			must(t, s.start(s.pool("app", "")))
 			return
 		}

@@ -19,21 +19,10 @@ import (
 
 // This file has the code of docs/fencing.md for All and Striped. Each snippet is the body of a function.
 
-func manualAll(ctx context.Context, locks *pawl.Client, db *sql.DB, dialect fence.Dialect, from, to string,
+func manualAll(ctx context.Context, locks *pawl.Client, db *sql.DB, from, to string,
 	transfer func(context.Context, *sql.Tx) error) error {
-	payer := locks.Mutex("account:" + from)
-	payee := locks.Mutex("account:" + to)
-	leases, err := pawl.All(payer, payee).Lock(ctx) // the leases are in the order of the arguments
-	if err != nil {
-		return err
-	}
-	defer leases.Unlock()
-
-	marks := fence.Table{Dialect: dialect} // such as fence.PostgreSQL
-	return fence.Do(leases.Context(ctx), db, payer, func(ctx context.Context, tx *sql.Tx) error {
-		if err := marks.Claim(ctx, tx, leases[1].Name(), leases[1]); err != nil {
-			return err
-		}
+	accounts := pawl.All(locks.Mutex("account:"+from), locks.Mutex("account:"+to))
+	return fence.Do(ctx, db, accounts, func(ctx context.Context, tx *sql.Tx) error {
 		return transfer(ctx, tx) // both accounts are fenced
 	})
 }
@@ -97,7 +86,7 @@ func (s manualShop) add(ctx context.Context, tx *sql.Tx, item string, amount int
 }
 
 func (s manualShop) transferOne(t *testing.T, from, to string) error {
-	return manualAll(t.Context(), s.process(t), s.DB, s.Dialect, from, to, func(ctx context.Context, tx *sql.Tx) error {
+	return manualAll(t.Context(), s.process(t), s.DB, from, to, func(ctx context.Context, tx *sql.Tx) error {
 		if err := s.add(ctx, tx, from, -1); err != nil {
 			return err
 		}

@@ -22,22 +22,12 @@ import (
 	"github.com/pawl-lock/pawl/sqllock/sqltest"
 )
 
-// sellOnce is the recipe "Fence a request that runs once" of docs/fencing.md.
-func sellOnce(ctx context.Context, locks *pawl.Client, db *sql.DB, dialect fence.Dialect, item, requestID string,
+// sellOnce is record.OnceFenced with the shorter limit of "Limit an idle transaction" in docs/fencing.md.
+func sellOnce(ctx context.Context, locks *pawl.Client, db *sql.DB, item, requestID string,
 	insertOrder func(context.Context, *sql.Tx) (int64, error)) error {
-	marks, records := fence.Table{Dialect: dialect, Idle: 10 * time.Second}, record.Table{Dialect: dialect}
-	name := "stock:" + item
-	return locks.Mutex(name).Do(ctx, func(ctx context.Context) error {
-		lease := pawl.FromContext(ctx, name)
-		_, err := record.OnceInTx(ctx, nil, db, records, "order:"+requestID, 24*time.Hour, // nil: no second lock
-			func(ctx context.Context, tx *sql.Tx) (int64, error) {
-				if err := marks.Claim(ctx, tx, name, lease); err != nil {
-					return 0, err
-				}
-				return insertOrder(ctx, tx)
-			})
-		return err
-	})
+	_, err := record.OnceFencedIn(ctx, sqltx.Std(db), record.Table{}, fence.Table{Idle: 10 * time.Second},
+		locks.Mutex("stock:"+item), "order:"+requestID, 24*time.Hour, insertOrder)
+	return err
 }
 
 // buyOne sends the same request for an item each time it is called. Its locks are at url.
@@ -57,7 +47,7 @@ func buyOne(ctx context.Context, driver, dsn, url, item string) error {
 	}
 	locks := pawl.New(backend).With(pawl.Options{TTL: 5 * time.Second})
 	defer locks.Close()
-	return sellOnce(ctx, locks, db, dialect, item, item, func(ctx context.Context, tx *sql.Tx) (int64, error) {
+	return sellOnce(ctx, locks, db, item, item, func(ctx context.Context, tx *sql.Tx) (int64, error) {
 		_, err := tx.ExecContext(ctx, dialect.Place("UPDATE stock SET n = n - 1 WHERE item = $1"), item)
 		return 1, err
 	})
@@ -88,15 +78,11 @@ func TestPausedHolderDoesNotBlockTheRecipe(t *testing.T) {
 }
 
 func (d *database) pausedInRecipe(t *testing.T, params string) {
-	create, err := record.Table{Dialect: d.Dialect}.CreateTable()
-	if err != nil {
-		t.Fatal(err)
-	}
-	d.exec(t, create)
 	dsn := d.server.DSN + params
 	records, _ := d.Dialect.Table("pawl_once")
+	marks, _ := d.Dialect.Table("pawl_fence")
 	holders := map[string]*testkit.Peer{}
-	for item, statement := range map[string]string{"claim": "pawl_fence", "work": "UPDATE stock", "record": "INTO " + records} {
+	for item, statement := range map[string]string{"claim": "INTO " + marks, "work": "UPDATE stock", "record": "INTO " + records} {
 		d.exec(t, "INSERT INTO stock VALUES (?, 10)", item)
 		// The first statement of a claim on MySQL locks an existing row without changing it.
 		err := d.claimed(t.Context(), sql.LevelDefault, "stock:"+item, hold("earlier", 1), false, func(*sql.Tx) error { return nil })

@@ -7,11 +7,12 @@ import (
 	"path/filepath"
 	"testing"
 
+	_ "modernc.org/sqlite"
+
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/fence"
 	"github.com/pawl-lock/pawl/internal/tests/safety"
 	"github.com/pawl-lock/pawl/memlock"
-	_ "modernc.org/sqlite"
 )
 
 var sqliteGuard = fence.Table{Dialect: fence.SQLite}

@@ -78,6 +78,7 @@ func (d *database) rules(t *testing.T) {
 	t.Run("lost", d.lost)
 	t.Run("ends itself", func(t *testing.T) { d.endsItself(t, "ROLLBACK") })
 	t.Run("wrong use", d.wrong)
+	t.Run("no set-up", d.noSetUp)
 	t.Run("processes", d.processes)
 }
 
@@ -256,7 +257,7 @@ func (d *database) errors(t *testing.T) {
 	}); err != nil || v != "yes \x00 \xff ü" {
 		t.Errorf("the next: got %q, %v", v, err)
 	}
-	if v, err := once(nil); err != nil || v != "yes \x00 \xff ü" {
+	if v, err := once(func(context.Context, *sql.Tx) (any, error) { return "again", nil }); err != nil || v != "yes \x00 \xff ü" {
 		t.Errorf("%sthe one after: got %q, %v", testkit.ViolationIf(err == nil), v, err)
 	}
 	if _, err := record.OnceInTx(t.Context(), locks[0], d.DB, d.Table, key, day,
@@ -533,10 +534,6 @@ func (d *database) wrong(t *testing.T) {
 	}
 	missing := d.Table
 	missing.Name = "missing"
-	if _, err := record.OnceInTx(t.Context(), locks[0], d.DB, missing, "k", day, none); err == nil ||
-		!strings.Contains(err.Error(), "missing") {
-		t.Errorf("a missing table: got %v", err)
-	}
 	if _, err := missing.Sweep(t.Context(), d.DB); err == nil {
 		t.Error("a missing table is swept")
 	}
@@ -544,6 +541,23 @@ func (d *database) wrong(t *testing.T) {
 	if _, err := record.OnceInTx(t.Context(), locks[0], d.DB, d.Table, "k2", day, none); !errors.Is(err,
 		pawl.ErrClosed) {
 		t.Errorf("a closed client: got %v, want ErrClosed", err)
+	}
+}
+
+// noSetUp: a Table needs neither its dialect nor a migration, and the records of one with both are the same.
+func (d *database) noSetUp(t *testing.T) {
+	table, key := record.Table{Name: "new_records"}, t.Name()
+	if _, err := record.OnceInTx(t.Context(), nil, d.DB, table, key, day, d.making(key, "first")); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := table.Sweep(t.Context(), d.DB); err != nil {
+		t.Errorf("Sweep: %v", err)
+	}
+
+	table.Dialect = d.Dialect
+	o, err := record.OnceInTx(t.Context(), nil, d.DB, table, key, day, d.making(key, "second"))
+	if err != nil || o.Who != "first" {
+		t.Errorf("%sgot %+v, %v, want the first order", testkit.ViolationIf(err == nil), o, err)
 	}
 }
 

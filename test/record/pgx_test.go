@@ -10,10 +10,11 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
+	"github.com/pawl-lock/pawl/record"
 	"github.com/pawl-lock/pawl/sqllock/pgxfence"
 )
 
-// On a pool of pgx a request that comes twenty times makes one order, with the lock and without it.
+// On a pool of pgx a request that comes twenty times makes one order, with the key's lock, without a lock, and fenced.
 func TestPgx(t *testing.T) {
 	t.Parallel()
 	d := openPostgres(t)
@@ -23,15 +24,26 @@ func TestPgx(t *testing.T) {
 	}
 	t.Cleanup(pool.Close)
 	_, some := clients(t, 2, pawl.Options{})
-	for key, locks := range map[string][]*pawl.Client{"locked": some, "lockless": {nil, nil}} {
+	d.exec(t, "DROP TABLE pawl_once")
+	type work = func(context.Context, pgx.Tx) (order, error)
+	for key, once := range map[string]func(*pawl.Client, work) (order, error){
+		"locked": func(locks *pawl.Client, f work) (order, error) {
+			return pgxfence.OnceInTx(t.Context(), locks, pool, record.Table{}, "locked", day, f)
+		},
+		"lockless": func(_ *pawl.Client, f work) (order, error) {
+			return pgxfence.OnceInTx(t.Context(), nil, pool, d.Table, "lockless", day, f)
+		},
+		"fenced": func(locks *pawl.Client, f work) (order, error) {
+			return pgxfence.OnceFenced(t.Context(), pool, locks.Mutex("stock"), "fenced", day, f)
+		},
+	} {
 		var wg sync.WaitGroup
 		for i := range 20 {
 			wg.Go(func() {
-				o, err := pgxfence.OnceInTx(t.Context(), locks[i%2], pool, d.Table, key, day,
-					func(ctx context.Context, tx pgx.Tx) (order, error) {
-						_, err := tx.Exec(ctx, "INSERT INTO orders (item, who) VALUES ($1, 'me')", key)
-						return order{key, "me"}, err
-					})
+				o, err := once(some[i%2], func(ctx context.Context, tx pgx.Tx) (order, error) {
+					_, err := tx.Exec(ctx, "INSERT INTO orders (item, who) VALUES ($1, 'me')", key)
+					return order{key, "me"}, err
+				})
 				if err != nil || o != (order{key, "me"}) {
 					t.Errorf("%s%s: got %+v, %v", testkit.ViolationIf(err == nil), key, o, err)
 				}

@@ -59,10 +59,11 @@ connect to a database. --for selects the tables:
 
   locks    those of the SQL backend, named after pawl_lock. pawl run creates them
            itself if they are missing and its user has the privilege.
-  fence    pawl_fence, for fence.Do
-  record   pawl_once, for record.OnceInTx
+  fence    pawl_fence, for fence.Do and record.OnceFenced
+  record   pawl_once, for record.OnceInTx and record.OnceFenced
 
-The last two belong in the database of your data, whichever backend has the locks.`,
+The last two belong in the database of your data, whichever backend has the locks.
+Those functions also create them if they are missing.`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			text, err := schemaText(kind, strings.Split(parts, ","), table)
