@@ -51,9 +51,10 @@
 // # Frameworks
 //
 // A handler that returns without a status is recorded as 200, so errors must become responses inside the middleware.
-// net/http and chi need nothing more. For gin and echo, use the adapters in
-// https://github.com/pawl-lock/pawl/blob/main/docs/recipes.md#chi-gin-and-echo. With echo.WrapMiddleware alone, an error
-// reaches the client, but a retry gets only its status, and a concurrent retry can get 200.
+// net/http and chi need nothing more. For gin and echo, use the modules
+// [github.com/pawl-lock/pawl/idempotency/ginidempotency], [github.com/pawl-lock/pawl/idempotency/echo4idempotency] and
+// [github.com/pawl-lock/pawl/idempotency/echo5idempotency]. With echo.WrapMiddleware, an error reaches the client, but a
+// retry gets only its status, and a concurrent retry can get 200.
 //
 // # What is not guaranteed
 //

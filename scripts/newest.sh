@@ -5,7 +5,8 @@ cd "$(dirname "$0")/.."
 program=$PWD/${1:?usage: scripts/newest.sh PROGRAM [ARGUMENT...]}
 shift
 libraries='github.com/redis/go-redis/v9 github.com/redis/rueidis github.com/jackc/pgx/v5 github.com/go-sql-driver/mysql
-	modernc.org/sqlite go.etcd.io/etcd/client/v3 github.com/go-zookeeper/zk'
+	modernc.org/sqlite go.etcd.io/etcd/client/v3 github.com/go-zookeeper/zk
+	github.com/gin-gonic/gin github.com/labstack/echo/v4 github.com/labstack/echo/v5'
 copy=$(mktemp -d)
 trap 'rm -rf "$copy"' EXIT
 trap 'exit 1' INT TERM

@@ -26,6 +26,10 @@ var exempt = map[string]string{
 	"fence.WithLease":              "the lease stays the caller's, as any value of a context does",
 	"fence.WithSharedLease":        "the lease stays the caller's, as any value of a context does",
 	"fence/sqltx.Dialect.Place":    "it may return its argument, as strings.ReplaceAll does",
+
+	"idempotency/ginidempotency.Middleware":   "its text goes only to idempotency.Middleware, which has a case",
+	"idempotency/echo4idempotency.Middleware": "its text goes only to idempotency.Middleware, which has a case",
+	"idempotency/echo5idempotency.Middleware": "its text goes only to idempotency.Middleware, which has a case",
 }
 
 func TestEveryFunctionWithTextHasACase(t *testing.T) {
