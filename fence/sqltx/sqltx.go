@@ -1,8 +1,9 @@
 // Package sqltx is the small interface through which packages fence and record use a SQL database, so that they work
 // with any client library.
 //
-// [Std] implements it for database/sql, [Wrap] and [StdConn] for libraries on top of database/sql such as sqlx, GORM
-// and ent, and package sqllock/pgxfence for pgx. The results go to fence.DoIn, fence.Table.ClaimIn and record.OnceIn.
+// [Std] implements it for database/sql, [Wrap] and [StdConn] for libraries on top of database/sql such as sqlx, bun
+// and ent, and package sqllock/pgxfence for pgx. The results go to fence.DoIn, fence.Table.ClaimIn and record.OnceIn. For GORM,
+// use package fence/gormfence.
 package sqltx
 
 import (

@@ -30,6 +30,11 @@ var exempt = map[string]string{
 	"idempotency/ginidempotency.Middleware":   "its text goes only to idempotency.Middleware, which has a case",
 	"idempotency/echo4idempotency.Middleware": "its text goes only to idempotency.Middleware, which has a case",
 	"idempotency/echo5idempotency.Middleware": "its text goes only to idempotency.Middleware, which has a case",
+
+	"fence/gormfence.DoIn":         "it only passes its strings to package fence",
+	"fence/gormfence.OnceInTx":     "it only passes its strings to package record",
+	"fence/gormfence.OnceFenced":   "it only passes its strings to package record",
+	"fence/gormfence.OnceFencedIn": "it only passes its strings to package record",
 }
 
 func TestEveryFunctionWithTextHasACase(t *testing.T) {

@@ -15,6 +15,7 @@ require (
 	github.com/labstack/echo/v5 v5.5.0
 	github.com/lib/pq v1.12.3
 	github.com/pawl-lock/pawl v0.0.0
+	github.com/pawl-lock/pawl/fence/gormfence v0.0.0
 	github.com/pawl-lock/pawl/sqllock v0.0.0
 	github.com/pawl-lock/pawl/sqllock/tables v0.0.0
 	github.com/pressly/goose/v3 v3.30.2
@@ -25,7 +26,9 @@ require (
 	google.golang.org/protobuf v1.36.12
 	gorm.io/driver/mysql v1.6.1
 	gorm.io/driver/postgres v1.6.3
+	gorm.io/driver/sqlite v1.6.0
 	gorm.io/gorm v1.31.2
+	gorm.io/plugin/dbresolver v1.6.2
 	k8s.io/apimachinery v0.38.0
 	k8s.io/client-go v0.38.0
 	modernc.org/sqlite v1.64.0
@@ -67,6 +70,7 @@ require (
 	github.com/labstack/gommon v0.5.0 // indirect
 	github.com/mattn/go-colorable v0.1.16 // indirect
 	github.com/mattn/go-isatty v0.0.24 // indirect
+	github.com/mattn/go-sqlite3 v1.14.58 // indirect
 	github.com/mfridman/interpolate v0.2.0 // indirect
 	github.com/molecule-man/go-brrr v1.3.1 // indirect
 	github.com/munnerz/goautoneg v0.0.0-20191010083416-a7dc8b61c822 // indirect
@@ -114,6 +118,7 @@ require (
 
 replace (
 	github.com/pawl-lock/pawl => ../..
+	github.com/pawl-lock/pawl/fence/gormfence => ../../fence/gormfence
 	github.com/pawl-lock/pawl/sqllock => ../../sqllock
 	github.com/pawl-lock/pawl/sqllock/tables => ../../sqllock/tables
 )

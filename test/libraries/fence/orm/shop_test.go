@@ -31,7 +31,6 @@ func TestPostgres(t *testing.T) {
 			d.run(t, "bun", testBun)
 			d.run(t, "sqlc", testSqlc)
 			if driver != "pg" {
-				d.run(t, "gorm", testGORM)
 				d.run(t, "sqlx", testSqlx)
 				d.run(t, "ent", testEnt)
 			}
@@ -43,7 +42,6 @@ func TestMariaDB(t *testing.T) {
 	t.Parallel()
 	d := open(t, sqltest.StartMariaDB(t), "mysql", fence.MySQL)
 	d.errors(t)
-	d.run(t, "gorm", testGORM)
 	d.run(t, "sqlx", testSqlx)
 	d.run(t, "ent", testEnt)
 }
