@@ -33,7 +33,7 @@ func (c *checker) checkCallback(f *function, call *ast.CallExpr) {
 	cb := callback{function: f, body: literal.Body, params: params, outer: call.Args[0]}
 	pool := slices.IndexFunc(call.Args, func(e ast.Expr) bool { return isPool(f.info.TypeOf(e)) })
 	if pool >= 0 && params.Len() == 2 {
-		cb.pool = call.Args[pool]
+		cb.pool = f.chainStart(call.Args[pool])
 	}
 	ast.Inspect(cb.body, func(n ast.Node) bool {
 		switch n := n.(type) {
@@ -78,22 +78,60 @@ func (c *checker) checkPool(cb callback, call *ast.CallExpr) {
 		return
 	}
 	method, ok := call.Fun.(*ast.SelectorExpr)
-	if ok && cb.sameValue(method.X, cb.pool) && statementMethod.MatchString(method.Sel.Name) {
+	if ok && cb.sameValue(cb.chainStart(method.X), cb.pool) && cb.runsStatement(call, method.Sel.Name) {
 		c.report(outerPool, method.X, cb.useTransaction(call, method.X)...)
 	}
+	if cb.uses(cb.body, cb.params.At(1)) || cb.isGORM(call) {
+		return
+	}
 	for _, arg := range call.Args {
-		if cb.sameValue(arg, cb.pool) && !cb.uses(cb.body, cb.params.At(1)) {
+		if cb.sameValue(cb.chainStart(arg), cb.pool) && isPool(cb.info.TypeOf(arg)) {
 			c.report(outerPool, arg)
 		}
 	}
 }
 
-var statementMethod = regexp.MustCompile(`^(Exec|Query|QueryRow|Prepare)(Context)?$|^(SendBatch|CopyFrom)$`)
+// runsStatement reports whether a call of a pool's method sends a statement. Most methods of GORM only build one, perhaps
+// as a subquery.
+func (f *function) runsStatement(call *ast.CallExpr, method string) bool {
+	if f.isGORM(call) {
+		return gormStatementMethod.MatchString(method)
+	}
+	return statementMethod.MatchString(method)
+}
+
+var (
+	statementMethod     = regexp.MustCompile(`^(Exec|Query|QueryRow|Prepare)(Context)?$|^(SendBatch|CopyFrom)$`)
+	gormStatementMethod = regexp.MustCompile(`^(Create|Find|First|Update)|` +
+		`^(Save|Take|Last|Delete|Count|Row|Rows|Scan|Pluck|Exec|Append|Replace|Clear|Transaction|Begin|Connection)$`)
+)
+
+// chainStart returns the db at the start of a chain of GORM's calls, such as db.Where(…) or gorm.G[T](db), or else e.
+func (f *function) chainStart(e ast.Expr) ast.Expr {
+	call, ok := ast.Unparen(e).(*ast.CallExpr)
+	if !ok || !f.isGORM(call) {
+		return e
+	}
+	if f.calleeIs(call, gormPath, "G") {
+		return f.chainStart(call.Args[0])
+	}
+	if method, ok := call.Fun.(*ast.SelectorExpr); ok {
+		return f.chainStart(method.X)
+	}
+	return e
+}
+
+const gormPath = "gorm.io/gorm"
+
+func (f *function) isGORM(call *ast.CallExpr) bool {
+	callee := f.callee(call)
+	return callee != nil && pathOf(callee) == gormPath
+}
 
 func isContext(t types.Type) bool { return isType(t, "context", "Context") }
 
 func isPool(t types.Type) bool {
-	return isType(t, "database/sql", "DB") || isType(t, "github.com/jackc/pgx/v5/pgxpool", "Pool")
+	return isType(t, "database/sql", "DB") || isType(t, "github.com/jackc/pgx/v5/pgxpool", "Pool") || isType(t, gormPath, "DB")
 }
 
 // sameValue reports whether a and b are the same variable, field or call without arguments.
