@@ -25,8 +25,9 @@ type bunShop struct {
 }
 
 func (s bunShop) sellInDo(ctx context.Context, lock *pawl.Mutex) error {
-	pool := sqltx.Wrap(s.db.DB, s.db.BeginTx, func(tx bun.Tx) *sql.Tx { return tx.Tx })
-	return fence.DoIn(ctx, pool, fence.Table{}, lock, s.sell)
+	db, sell := s.db, s.sell
+	pool := sqltx.Wrap(db.DB, db.BeginTx, func(tx bun.Tx) *sql.Tx { return tx.Tx })
+	return fence.DoIn(ctx, pool, fence.Table{}, lock, sell) // sell gets a bun.Tx
 }
 
 func (s bunShop) sellInOwnTx(ctx context.Context, lease fence.Lease) error {

@@ -26,13 +26,17 @@ type entShop struct {
 }
 
 // entTx is a driver within a transaction. It keeps ent from beginning another one.
-type entTx struct{ *entsql.Driver }
+type entTx struct{ dialect.Driver }
 
 func (d entTx) Tx(context.Context) (dialect.Tx, error) { return dialect.NopTx(d), nil }
 
+func entDriver(dialectName string, tx *sql.Tx) dialect.Driver { // such as dialect.Postgres
+	return entTx{entsql.NewDriver(dialectName, entsql.Conn{ExecQuerier: tx})}
+}
+
 func (s entShop) sellInDo(ctx context.Context, lock *pawl.Mutex) error {
 	return fence.Do(ctx, s.db, lock, func(ctx context.Context, tx *sql.Tx) error {
-		return s.sell(ctx, entTx{entsql.NewDriver(s.dialect, entsql.Conn{ExecQuerier: tx})})
+		return s.sell(ctx, entDriver(s.dialect, tx))
 	})
 }
 

@@ -17,8 +17,9 @@ type sqlcShop struct {
 }
 
 func (s sqlcShop) sellInDo(ctx context.Context, lock *pawl.Mutex) error {
-	return fence.Do(ctx, s.db, lock, func(ctx context.Context, tx *sql.Tx) error {
-		return s.sell(ctx, s.queries.WithTx(tx))
+	db, queries, sell := s.db, s.queries, s.sell
+	return fence.Do(ctx, db, lock, func(ctx context.Context, tx *sql.Tx) error {
+		return sell(ctx, queries.WithTx(tx))
 	})
 }
 

@@ -18,9 +18,9 @@ type sqlxShop struct {
 }
 
 func (s sqlxShop) sellInDo(ctx context.Context, lock *pawl.Mutex) error {
-	// sqlx cannot make its Tx from a *sql.Tx, so it has to begin the transaction.
-	pool := sqltx.Wrap(s.db.DB, s.db.BeginTxx, func(tx *sqlx.Tx) *sql.Tx { return tx.Tx })
-	return fence.DoIn(ctx, pool, fence.Table{}, lock, s.sell)
+	db, sell := s.db, s.sell
+	pool := sqltx.Wrap(db.DB, db.BeginTxx, func(tx *sqlx.Tx) *sql.Tx { return tx.Tx })
+	return fence.DoIn(ctx, pool, fence.Table{}, lock, sell) // sell gets a *sqlx.Tx
 }
 
 func (s sqlxShop) sellInOwnTx(ctx context.Context, lease fence.Lease) error {
