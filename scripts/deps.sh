@@ -22,7 +22,7 @@ found() {
 	etcd-server) have etcd ;;
 	etcd-client) have "${ETCDCTL:-etcdctl}" ;;
 	prometheus) have prometheus && have promtool ;;
-	chromium | sqlite3) have "$1" ;;
+	chromium | curl | sqlite3) have "$1" ;;
 	systemd) have systemd-analyze ;;
 	*)
 		echo "no test needs the package $1: see the list in $0" >&2
