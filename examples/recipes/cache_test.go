@@ -249,6 +249,23 @@ func TestCacheOnRedis(t *testing.T) {
 	}
 }
 
+// The locks and the cache are on one Redis. After it has lost its data, it grants no lock for a while.
+func TestCacheLoadsWhileRedisIsDownAndAfterItsRestart(t *testing.T) {
+	server := redistest.Start(t)
+	rdb := redis.NewClient(&redis.Options{Addr: server.Addr, MaxRetries: -1})
+	defer rdb.Close()
+	locks := pawl.New(goredis.New(rdb, nil))
+	defer locks.Close()
+	cache := &Cache{Locks: locks, Store: RedisStore{rdb}, Load: func(context.Context, string) (string, error) { return "soup", nil }}
+
+	for i, event := range []func(){func() {}, server.Kill, server.Restart} {
+		event()
+		if got, err := cache.Get(t.Context(), fmt.Sprint("menu", i)); got != "soup" {
+			t.Errorf("after event %d: got %q and %v, want the value", i, got, err)
+		}
+	}
+}
+
 // This is why the recipe does not use Once.
 func TestOnceRepeatsAFailingLoaderForEachWaiter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
