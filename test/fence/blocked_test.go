@@ -54,12 +54,12 @@ func (r replica) do(ctx context.Context, name string, f work) error {
 
 // doAll claims a free name first.
 func (r replica) doAll(ctx context.Context, name string, f work) error {
-	return fence.DoIn(ctx, r.pool, fence.Table{}, pawl.All(r.locks.Mutex("a "+name), r.locks.Mutex(name)), f)
+	return fence.DoIn(ctx, r.pool, fence.Table{}, pawl.All(r.locks.Mutex("a "+uniqueName()), r.locks.Mutex(name)), f)
 }
 
 // onceFenced has a lock that nobody has claimed, so it waits for the record.
 func (r replica) onceFenced(ctx context.Context, key string, f work) error {
-	_, err := record.OnceFencedIn(ctx, r.pool, record.Table{Dialect: r.Dialect}, fence.Table{}, r.locks.Mutex("data of "+key), key,
+	_, err := record.OnceFencedIn(ctx, r.pool, record.Table{Dialect: r.Dialect}, fence.Table{}, r.locks.Mutex(uniqueName()), key,
 		time.Millisecond, func(ctx context.Context, tx *sql.Tx) (bool, error) { return true, f(ctx, tx) })
 	return err
 }
@@ -100,7 +100,7 @@ type rowCall struct {
 var rowCalls = []rowCall{
 	{"Do", replica.do, 1, "BEGIN INSERT SAVEPOINT RELEASE"},
 	{"Do with All", replica.doAll, 1, "BEGIN INSERT INSERT SAVEPOINT RELEASE"},
-	{"OnceFenced", replica.onceFenced, 1, "read BEGIN INSERT SAVEPOINT SELECT RELEASE INSERT"},
+	{"OnceFenced", replica.onceFenced, replicaPool, "read BEGIN INSERT SAVEPOINT SELECT RELEASE INSERT"},
 	{"Claim", replica.claim, replicaPool, "BEGIN INSERT SELECT UPDATE"},
 	{"OnceInTx", replica.once, replicaPool, "read BEGIN SAVEPOINT RELEASE INSERT"},
 	{"Claim in OnceInTx", replica.claimInOnce, replicaPool, "read BEGIN SAVEPOINT RELEASE INSERT"},

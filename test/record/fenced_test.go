@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/jackc/pgx/v5/pgconn"
+
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/fence"
 	"github.com/pawl-lock/pawl/fence/sqltx"
@@ -38,6 +40,7 @@ func TestOnceFenced(t *testing.T) {
 			t.Run("unconfirmed commit", d.fencedUnconfirmedCommit)
 			t.Run("the record cannot be written", d.fencedWriteFails)
 			t.Run("conflicts", d.fencedConflicts)
+			t.Run("fails after a rejected commit", d.fencedFailsAfterARejectedCommit)
 			if d.server != nil {
 				t.Run("beside OnceInTx", d.fencedBesideOnceInTx)
 			}
@@ -212,6 +215,35 @@ func (d *database) fencedConflicts(t *testing.T) {
 		t.Errorf("the function has run %d times, want 10", runs)
 	}
 }
+
+// The second run returns the error of some other commit. That must not be taken for the commit of the first run's record.
+func (d *database) fencedFailsAfterARejectedCommit(t *testing.T) {
+	_, locks := clients(t, 1, pawl.Options{})
+	runs := 0
+	_, err := onceFenced(t, locks[0], conflictingPool{sqltx.Std(d.DB)}, func(ctx context.Context, tx *sql.Tx) (order, error) {
+		runs++
+		if runs > 1 {
+			return order{}, &sqltx.CommitError{Err: io.EOF}
+		}
+		return d.insert(ctx, tx, t.Name(), "first")
+	})
+	d.wantNothingDone(t, err, io.EOF)
+	if runs != 2 {
+		t.Errorf("the function has run %d times, want 2", runs)
+	}
+}
+
+// conflictingPool is a pool whose commits are rejected as a serialization failure.
+type conflictingPool struct{ sqltx.DB[*sql.Tx] }
+
+func (p conflictingPool) Begin(ctx context.Context, level sql.IsolationLevel) (*sql.Tx, sqltx.Tx, error) {
+	user, tx, err := p.DB.Begin(ctx, level)
+	return user, conflictingTx{tx}, err
+}
+
+type conflictingTx struct{ sqltx.Tx }
+
+func (conflictingTx) Commit() error { return &pgconn.PgError{Code: "40001"} }
 
 // A caller that does not take the lock records the key first, so only the primary key keeps the request from running twice.
 func (d *database) fencedBesideOnceInTx(t *testing.T) {
