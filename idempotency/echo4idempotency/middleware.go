@@ -13,7 +13,8 @@
 // supported.
 //
 // A handler's error is passed to the HTTPErrorHandler at once, so that its response is stored. The error is then
-// returned, for loggers. So echo calls the HTTPErrorHandler again, with a committed response that drops what is written.
+// returned, for loggers. So echo calls the HTTPErrorHandler again, with a committed response, which it should skip as
+// echo's own does. What it writes then is dropped, unless earlier middleware has put another response back into c.
 //
 // A panic is stored as 500, and then reaches echo's Recover, which responds to that one request.
 package echo4idempotency
