@@ -29,6 +29,7 @@ func TestInstall(t *testing.T) {
 	t.Run("latest before the first tag", func(t *testing.T) { s.installLatest(t, &repository{t, repo.dir}) })
 	t.Run("test packages", func(t *testing.T) { s.useTestPackages(t, &repository{t, repo.dir}) })
 	t.Run("install lines", func(t *testing.T) { s.followInstallLines(t, &repository{t, repo.dir}) })
+	t.Run("frameworks", func(t *testing.T) { s.runFrameworkExamples(t, &repository{t, repo.dir}) })
 	t.Run("submodule", func(t *testing.T) { s.installAsSubmodule(t, &repository{t, repo.dir}) })
 	t.Run("tags", func(t *testing.T) { s.installFromTags(t, &repository{t, repo.dir}) })
 }
