@@ -19,4 +19,8 @@ GOWORK=off go -C test get $libraries
 go work use # A library may need a newer Go.
 # shellcheck disable=SC2086 # a list
 go list -m $libraries
+
+# The tests of gormfence are outside the workspace.
+GOWORK=off go -C test/libraries get gorm.io/gorm gorm.io/plugin/dbresolver
+GOWORK=off go -C test/libraries list -m gorm.io/gorm gorm.io/plugin/dbresolver
 "$program" "$@"
