@@ -18,9 +18,9 @@ import (
 // A result that is already recorded is returned without acquiring lock. A duplicate that arrives during the first run
 // waits for lock, and then gets that run's result.
 //
-// The rules of OnceInTx apply to key, window, fn, T and [pawl.ErrUnknown], and those of fence.Do to lock. If a lease is
-// lost or stale, nothing is committed, and the error matches [pawl.ErrLost] or [fence.ErrStale]. The call can then be
-// repeated.
+// The rules of OnceInTx apply to key, window, fn, T and [pawl.ErrUnknown], and those of fence.Do to lock. Since both
+// retry, fn can run up to 19 times. If a lease is lost or stale, nothing is committed, and the error matches
+// [pawl.ErrLost] or [fence.ErrStale]. The call can then be repeated.
 //
 // The first call with a pool creates the tables pawl_once and pawl_fence if they are missing.
 func OnceFenced[T any](ctx context.Context, db *sql.DB, lock fence.Lock, key string, window time.Duration,
@@ -44,23 +44,25 @@ type fencing struct {
 
 // transactFenced is transact in the transaction of fence.DoIn, which begins a new one after each conflict.
 func (c *call[Tx]) transactFenced(ctx context.Context, t *transaction) error {
-	db := recordingDB[Tx]{c.db, c.Isolation}
+	// An earlier holder may have done the work while this call waited for the lock. As in run, the read is outside the
+	// transaction: it would take the snapshot before the function does, and conflict with the records of other keys.
+	reread := func(ctx context.Context) error {
+		before, err := c.find(ctx)
+		*t = transaction{before: before, record: t.record}
+		switch {
+		case err != nil:
+			return c.wrap("read the record", err)
+		case c.isDone(before):
+			return c.recordedFirst()
+		}
+		return nil
+	}
+
+	db := recordingDB[Tx]{c.db, c.Isolation, reread}
 	err := fence.DoIn(ctx, db, c.fencing.marks, c.fencing.lock, func(ctx context.Context, tx *recordingTx[Tx]) error {
-		*t = transaction{record: t.record}
 		if err := c.awaitRow(ctx, tx); err != nil {
 			return err
 		}
-
-		// An earlier holder may have done the work while this call waited for the lock.
-		var err error
-		t.before, err = c.read(ctx, tx)
-		if err != nil {
-			return c.wrap("read the record", err)
-		}
-		if c.isDone(t.before) {
-			return c.recordedFirst()
-		}
-
 		if err := c.runWork(ctx, tx.user, t); err != nil {
 			return err
 		}
@@ -84,10 +86,14 @@ func (c *call[Tx]) transactFenced(ctx context.Context, t *transaction) error {
 // that the work did not end the transaction, after which the record would be committed on its own.
 type recordingDB[Tx any] struct {
 	sqltx.DB[Tx]
-	isolation sql.IsolationLevel
+	isolation   sql.IsolationLevel
+	beforeBegin func(context.Context) error
 }
 
 func (db recordingDB[Tx]) Begin(ctx context.Context, _ sql.IsolationLevel) (*recordingTx[Tx], sqltx.Tx, error) {
+	if err := db.beforeBegin(ctx); err != nil {
+		return nil, nil, err
+	}
 	user, inner, err := db.DB.Begin(ctx, db.isolation)
 	if err != nil {
 		return nil, nil, err

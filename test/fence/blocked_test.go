@@ -100,7 +100,7 @@ type rowCall struct {
 var rowCalls = []rowCall{
 	{"Do", replica.do, 1, "BEGIN INSERT SAVEPOINT RELEASE"},
 	{"Do with All", replica.doAll, 1, "BEGIN INSERT INSERT SAVEPOINT RELEASE"},
-	{"OnceFenced", replica.onceFenced, replicaPool, "read BEGIN INSERT SAVEPOINT SELECT RELEASE INSERT"},
+	{"OnceFenced", replica.onceFenced, replicaPool, "read read BEGIN INSERT SAVEPOINT RELEASE INSERT"},
 	{"Claim", replica.claim, replicaPool, "BEGIN INSERT SELECT UPDATE"},
 	{"OnceInTx", replica.once, replicaPool, "read BEGIN SAVEPOINT RELEASE INSERT"},
 	{"Claim in OnceInTx", replica.claimInOnce, replicaPool, "read BEGIN SAVEPOINT RELEASE INSERT"},

@@ -43,6 +43,8 @@ func TestOnceFenced(t *testing.T) {
 			t.Run("fails after a rejected commit", d.fencedFailsAfterARejectedCommit)
 			if d.server != nil {
 				t.Run("beside OnceInTx", d.fencedBesideOnceInTx)
+				t.Run("the function takes the snapshot", d.fencedFunctionTakesTheSnapshot)
+				t.Run("other keys do not conflict", d.fencedKeysDoNotConflict)
 			}
 			if d.Dialect == fence.PostgreSQL {
 				t.Run("isolation", d.fencedIsolation)
@@ -256,6 +258,51 @@ func (d *database) fencedBesideOnceInTx(t *testing.T) {
 	o, err := onceFenced(t, locks[0], pool, d.making(t.Name(), "fenced"))
 	if n := d.orders(t, t.Name()); err != nil || o.Who != "other" || n != 1 {
 		t.Errorf("%sgot %+v, %v and %d orders, want only the other one", testkit.ViolationIf(err == nil), o, err, n)
+	}
+}
+
+// A function that locks a row and then reads must see what the row's last writer has committed, as in fence.Do.
+func (d *database) fencedFunctionTakesTheSnapshot(t *testing.T) {
+	_, locks := clients(t, 1, pawl.Options{})
+	seen, err := record.OnceFenced(t.Context(), d.DB, locks[0].Mutex(t.Name()), t.Name(), day,
+		func(ctx context.Context, tx *sql.Tx) (n int, err error) {
+			d.exec(t, "INSERT INTO orders (item, who) VALUES (?, 'under another lock')", t.Name())
+			if _, err := tx.ExecContext(ctx, "SELECT n FROM counter FOR UPDATE"); err != nil {
+				return 0, err
+			}
+			err = tx.QueryRowContext(ctx, d.q("SELECT COUNT(*) FROM orders WHERE item = ?"), t.Name()).Scan(&n)
+			return n, err
+		})
+	if err != nil || seen != 1 {
+		t.Errorf("%sgot %d and %v, want the one order", testkit.ViolationIf(err == nil), seen, err)
+	}
+}
+
+// Two serializable transactions are open at the same time, with other keys and locks.
+func (d *database) fencedKeysDoNotConflict(t *testing.T) {
+	_, locks := clients(t, 1, pawl.Options{})
+	records := record.Table{Name: "serializable_once", Isolation: sql.LevelSerializable}
+	var runs atomic.Int64
+	var calls, open sync.WaitGroup
+	open.Add(2)
+	for _, key := range []string{"first", "second"} {
+		calls.Go(func() {
+			arrive := sync.OnceFunc(open.Done)
+			defer arrive()
+			_, err := record.OnceFencedIn(t.Context(), sqltx.Std(d.DB), records, fence.Table{}, locks[0].Mutex(key), key, day,
+				func(context.Context, *sql.Tx) (int64, error) {
+					arrive()
+					open.Wait()
+					return runs.Add(1), nil
+				})
+			if err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	calls.Wait()
+	if n := runs.Load(); n != 2 {
+		t.Errorf("two calls have run %d times", n)
 	}
 }
 
