@@ -57,8 +57,8 @@ type Raiser interface {
 // RaiseLimit bounds Raiser, so that no mistake can use up the tokens of a name.
 const RaiseLimit = 10 * 365 * 24 * time.Hour
 
-// Limiter is an optional interface for a backend that cannot store values of every size. The client checks the limits
-// before it sends a request.
+// Limiter is an optional interface for a backend that cannot store values of every size, or has no tokens. The client checks
+// the limits before it sends a request.
 type Limiter interface {
 	// Limits returns the sizes above which the backend fails. It does no I/O and does not block.
 	Limits() Limits
@@ -73,6 +73,8 @@ type Limits struct {
 	Result int // End.Value: the result of a Once
 	Value  int // Request.Value: what a leader publishes
 	Holder int // Holder.Label and Holder.Note together
+
+	NoTokens bool // every Grant has the token 0, so fence.Do refuses a lock before it waits
 }
 
 // LimitsOf returns the limits of d, or the zero [Limits] if d is not a [Limiter].

@@ -13,7 +13,8 @@ import (
 // Lock is what [Do] acquires: a [*pawl.Mutex], a [*pawl.RWMutex] for writing, or several of those in [pawl.All].
 //
 // Each holder of such a lock has a larger token than all before it. That is not so for a semaphore, a read lock, or one
-// name in two backends, so Do returns [pawl.ErrInvalid] for them.
+// name in two backends, so Do returns [pawl.ErrInvalid] for them. For a backend without tokens, that error also matches
+// [ErrNoToken].
 type Lock interface {
 	Do(ctx context.Context, fn func(context.Context) error) error
 }
@@ -32,6 +33,8 @@ func resourcesOf(lock Lock) ([]string, error) {
 			return nil, err
 		}
 		switch {
+		case l.NoTokens:
+			return nil, fmt.Errorf("fence: %q: %w: %s: %w", l.Name, ErrNoToken, tokenAdvice, pawl.ErrInvalid)
 		case l.Kind == driver.Permits:
 			return nil, unordered(l.Name, "a semaphore", "fence with a Mutex, and acquire the semaphore around the call")
 		case l.Kind == driver.Read:

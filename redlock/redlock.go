@@ -149,11 +149,14 @@ func (d *Driver) Check() error {
 // Limits returns the smallest limits of any member.
 func (d *Driver) Limits() (l driver.Limits) {
 	smaller := func(a, b int) int { return cmp.Or(min(a, b), a, b) } // 0 is no limit
+	proposed := false // by some member
 	for _, m := range d.members {
 		x := driver.LimitsOf(m.driver)
+		proposed = proposed || !x.NoTokens
 		l.Result, l.Value, l.Holder = smaller(l.Result, x.Result), smaller(l.Value, x.Value), smaller(l.Holder,
 			x.Holder)
 	}
+	l.NoTokens = !d.tokens || !proposed
 	return l
 }
 

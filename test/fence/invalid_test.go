@@ -8,13 +8,20 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/fence"
 	"github.com/pawl-lock/pawl/fence/sqltx"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/memlock"
 	"github.com/pawl-lock/pawl/record"
+	"github.com/pawl-lock/pawl/redislock/goredis"
+	"github.com/pawl-lock/pawl/redislock/redistest"
+	"github.com/pawl-lock/pawl/redlock"
 	"github.com/pawl-lock/pawl/sqllock/pgxfence"
+	"github.com/pawl-lock/pawl/sqllock/tables"
 )
 
 // foreignLock has the method of a lock, but no Client has made it.
@@ -79,6 +86,53 @@ func TestBadLockIsRefusedBeforeAnyRequest(t *testing.T) {
 	}
 }
 
+// Another lease holds each lock, so a refusal that came after the wait would be ErrHeld.
+func TestBackendWithoutTokensIsRefusedBeforeTheWait(t *testing.T) {
+	t.Parallel()
+	newRedis := func() *redis.Client {
+		client := redis.NewClient(&redis.Options{Addr: redistest.Start(t).Addr})
+		t.Cleanup(func() { client.Close() })
+		return client
+	}
+	d, client := openSQLite(t, immediate()), newRedis()
+
+	quorum := func(o redlock.Options, member func() driver.Driver) driver.Driver {
+		o.Durable = true
+		return redlock.New([]driver.Driver{member(), member(), member()}, &o)
+	}
+	inMemory := func() driver.Driver { return memlock.New() }
+	table := func(layout tables.Plain) driver.Driver {
+		backend := tables.New(d.DB, sqltx.SQLite, layout)
+		must(t, backend.CreateSchema(t.Context()))
+		return backend
+	}
+
+	for name, backend := range map[string]driver.Driver{
+		"plain keys":           goredis.NewPlain(client, nil),
+		"fenced plain keys":    goredis.NewPlain(client, &goredis.PlainOptions{Fenced: true}),
+		"Redisson's keys":      goredis.NewRedisson(client, nil),
+		"shared table":         table(tables.Plain{}),
+		"table with tokens":    table(tables.Plain{Tokens: "tokens"}),
+		"quorum":               quorum(redlock.Options{}, inMemory),
+		"quorum, WithoutToken": quorum(redlock.Options{WithoutToken: true}, inMemory),
+		"quorum of plain keys": quorum(redlock.Options{}, func() driver.Driver { return goredis.NewPlain(newRedis(), nil) }),
+	} {
+		t.Run(name, func(t *testing.T) {
+			locks := pawl.New(backend)
+			defer locks.Close()
+			held, err := locks.Mutex(name).Lock(t.Context())
+			must(t, err)
+			defer held.Unlock()
+
+			err = fence.Do(t.Context(), d.DB, locks.With(pawl.Options{Wait: 10 * time.Millisecond}).Mutex(name), noWork)
+			refused := errors.Is(err, fence.ErrNoToken) && errors.Is(err, pawl.ErrInvalid)
+			if hasTokens := held.Token() > 0; refused == hasTokens {
+				t.Errorf("with the token %d: got %v", held.Token(), err)
+			}
+		})
+	}
+}
+
 func TestOtherBadArgumentsAreRefusedBeforeAnyRequest(t *testing.T) {
 	t.Parallel()
 	ctx, d, locks := t.Context(), openSQLite(t, immediate()), untouched(t)
@@ -120,19 +174,23 @@ func TestOtherBadArgumentsAreRefusedBeforeAnyRequest(t *testing.T) {
 	}
 }
 
-func TestMissingIsolationLevelIsRefusedBeforeAnyRequest(t *testing.T) {
+func TestWhatTheDatabaseLacksIsRefusedBeforeAnyRequest(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		open    func(testing.TB) *database
+		other   fence.Dialect
 		has     sql.IsolationLevel
 		missing sql.IsolationLevel
 	}{
-		"PostgreSQL": {openPostgres, sql.LevelSnapshot, sql.LevelLinearizable},
-		"MariaDB":    {openMariaDB, sql.LevelReadUncommitted, sql.LevelSnapshot},
+		"PostgreSQL": {openPostgres, fence.MySQL, sql.LevelSnapshot, sql.LevelLinearizable},
+		"MariaDB":    {openMariaDB, fence.PostgreSQL, sql.LevelReadUncommitted, sql.LevelSnapshot},
 	} {
 		t.Run(name, func(t *testing.T) {
 			d := c.open(t)
-			_, err := record.OnceInTx(t.Context(), untouched(t), d.DB, record.Table{Isolation: c.missing}, "key", time.Hour, returnOne)
+			err := fence.Table{Dialect: c.other}.Do(t.Context(), d.DB, untouched(t).Mutex("a"), noWork)
+			testkit.WantClass(t, "another dialect", err, pawl.ErrInvalid, "the database is "+d.Dialect.String())
+
+			_, err = record.OnceInTx(t.Context(), untouched(t), d.DB, record.Table{Isolation: c.missing}, "key", time.Hour, returnOne)
 			testkit.WantClass(t, c.missing.String(), err, pawl.ErrInvalid, "Table.Isolation")
 			must(t, errorOf(record.OnceInTx(t.Context(), nil, d.DB, record.Table{Isolation: c.has}, "key", time.Hour, returnOne)))
 		})

@@ -5,8 +5,9 @@ import "github.com/pawl-lock/pawl/driver"
 
 // Lock is one name in one backend.
 type Lock struct {
-	Name string
-	Kind driver.Kind
+	Name     string
+	Kind     driver.Kind
+	NoTokens bool // see driver.Limits
 }
 
 // Of returns the locks that a pawl.Locker or a *pawl.Multi would acquire, each once, or the error with which its Lock

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/fence/sqltx"
 )
 
@@ -38,6 +39,10 @@ func (s TableSet) Ensure(ctx context.Context, c sqltx.Conn, contents, privileges
 		return nil
 	case !sqltx.Answered(err) || IsPostgresReadOnly(err):
 		return fmt.Errorf("find or create the table of %s: %w", contents, err)
+	}
+
+	if found, findErr := sqltx.Find(ctx, c); findErr == nil && found != s.Dialect {
+		return fmt.Errorf("Table.Dialect is %v, but the database is %v (%w): leave it unset: %w", s.Dialect, found, err, driver.ErrInvalid)
 	}
 	return fmt.Errorf("this user can neither read nor create the table of %s (%w): grant it %s on that table, and if the "+
 		"table is missing, first run this in a migration: %s", contents, err, privileges, table.Statement)

@@ -105,6 +105,13 @@ func newDriver(s *server.Server, o *Options) *Driver {
 	return d
 }
 
+// Limits is driver.Limiter.
+func (d *Driver) Limits() driver.Limits {
+	l := d.common.Limits()
+	l.NoTokens = !d.layout.fenced
+	return l
+}
+
 // Close stops what New or Open started. It releases nothing.
 func (d *Driver) Close() error {
 	d.server.Close()
