@@ -4,7 +4,7 @@ go 1.27.0
 
 require (
 	github.com/labstack/echo/v4 v4.16.6
-	github.com/pawl-lock/pawl v0.0.0-20270110082158-e09e87d47d4d
+	github.com/pawl-lock/pawl v0.0.0-20270110110005-b80b140856c6
 )
 
 require (
