@@ -8,6 +8,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/client/lockerr"
+	"github.com/pawl-lock/pawl/internal/client/pending"
 	"github.com/pawl-lock/pawl/internal/client/retry"
 )
 
@@ -56,6 +57,17 @@ func (t *target) obtain(ctx context.Context, mode acquireMode) (*Lease, error) {
 		}
 	}
 
+	if releases := c.releases.Of(t.name); len(releases) > 0 {
+		if mode == modeTry {
+			var cancel context.CancelFunc
+			ctx, cancel = c.withTimeout(ctx, retry.TryTimeout)
+			defer cancel()
+		}
+		if err := t.awaitReleases(ctx, mode, releases); err != nil {
+			return nil, err
+		}
+	}
+
 	w := c.newWaiter(t, mode)
 	if mode == modeWait {
 		w.caller, w.deadline = callerOf(callerCtx), deadlineOf(ctx)
@@ -63,6 +75,22 @@ func (t *target) obtain(ctx context.Context, mode acquireMode) (*Lease, error) {
 	l, err := t.contend(ctx, w)
 	c.freeWaiter(w) // not deferred: after a panic, w may still be in its queue
 	return l, err
+}
+
+// awaitReleases waits for the client's own releases of the name, so that they cannot be the reason for an error. A Lock of
+// the same kind needs no such wait, since it queues behind them.
+func (t *target) awaitReleases(ctx context.Context, mode acquireMode, releases []*pending.Release) error {
+	for _, r := range releases {
+		if mode == modeWait && r.Kind == t.kind {
+			continue
+		}
+		select {
+		case <-r.Done:
+		case <-ctx.Done():
+			return t.interrupted(ctx)
+		}
+	}
+	return nil
 }
 
 // contend queues w, and lets it sleep and send requests until it has a lease or an error.

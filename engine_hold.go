@@ -255,6 +255,10 @@ func (c *core) loseLocked(h *hold, why Reason, err error, after *deferred) {
 	}
 
 	if why != Closing {
-		h.client.warn("pawl: lock lost", "lock", e.Name, "token", e.Token, "reason", string(e.Reason), "err", e.Err)
+		h.client.warnOfLoss(e)
 	}
+}
+
+func (c *Client) warnOfLoss(e *LostError) {
+	c.warn("pawl: lock lost", "lock", e.Name, "token", e.Token, "reason", string(e.Reason), "err", e.Err)
 }

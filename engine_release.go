@@ -147,20 +147,16 @@ func (e *leaseEnd) leaveAndUnlock() error {
 	action := c.decideLocked(h, e.reason, now)
 	c.applyLocked(h, action, now)
 	ctx, cancel := c.releaseContextLocked(h, action, now)
+	inBackground := action == doRelease && e.mayReleaseInBackground()
 	c.mu.Unlock()
 	e.after.run()
 
+	if inBackground && e.startRelease(ctx, cancel) {
+		return nil
+	}
 	var err error
 	if action == doRelease {
-		if e.values != nil {
-			ctx = &mergedContext{ctx, e.values}
-		}
-		err = c.namePool(c.release(ctx, h))
-		cancel()
-		if err == nil {
-			c.latency.observe(driver.Now().Sub(now))
-		}
-		c.finishRelease(l, e.trace, now.Sub(l.acquired), err)
+		err = e.release(ctx, cancel)
 	}
 
 	if loss != nil {
@@ -168,6 +164,46 @@ func (e *leaseEnd) leaveAndUnlock() error {
 		return loss.err
 	}
 	return err
+}
+
+// release carries out doRelease in the caller's goroutine.
+func (e *leaseEnd) release(ctx context.Context, cancel context.CancelFunc) error {
+	l, c := e.lease, e.lease.hold.client.core
+	if e.values != nil {
+		ctx = &mergedContext{ctx, e.values}
+	}
+	err := c.namePool(c.release(ctx, l.hold))
+	cancel()
+	if err == nil {
+		c.latency.observe(driver.Now().Sub(e.now))
+	}
+	c.finishRelease(l, e.trace, e.now.Sub(l.acquired), err)
+	return err
+}
+
+// mayReleaseInBackground reports whether Options.AsyncUnlock applies. It does only to the ordinary end of a lock, whose
+// release stores nothing.
+func (e *leaseEnd) mayReleaseInBackground() bool {
+	h := e.lease.hold
+	return h.client.opts.AsyncUnlock && e.reason == byUnlock && h.Kind != driver.Leader && h.result == nil && h.minHoldLeft() == 0
+}
+
+// startRelease carries out doRelease in a goroutine of its own. It returns false if too many of those are running.
+func (e *leaseEnd) startRelease(ctx context.Context, cancel context.CancelFunc) bool {
+	h, c := e.lease.hold, e.lease.hold.client.core
+	r := c.releases.Begin(h.Name, h.Kind)
+	if r == nil {
+		return false
+	}
+
+	later := leaseEnd{lease: e.lease, now: e.now, trace: e.trace} // without the caller's context, which may be reused
+	c.tasks.Go(func() {
+		defer c.releases.End(r)
+		if lost, ok := errors.AsType[*LostError](later.release(ctx, cancel)); ok {
+			h.client.warnOfLoss(lost)
+		}
+	})
+	return true
 }
 
 // finishRelease emits the Released event of l, and then calls releaseDone, also if a hook ends the goroutine.

@@ -33,8 +33,8 @@ func (c *Client) jobTarget(l scheduler.Lock) *target {
 
 	view := *c
 	view.failures, view.scheduled = l.Failures, true
-	view.opts.Linger = 0          // A hold that lingers would look like a run.
-	if l.Kind == scheduler.Once { // MaxHold bounds the run and not its tick: it would take too long on another node as well.
+	view.opts.Linger, view.opts.AsyncUnlock = 0, false // A hold that outlasts its lease would look like a run.
+	if l.Kind == scheduler.Once {                      // MaxHold bounds the run and not its tick: it would take too long on another node as well.
 		view.opts.MaxHold, view.opts.MinHold = 0, 0
 		return new(view.newTarget(driver.Once, l.Name))
 	}

@@ -42,6 +42,24 @@ var optionCases = []Case{
 		},
 	},
 	{
+		Name: "no wait for the release",
+		Sentence: "With AsyncUnlock, Unlock returns before the release. The same client can lock again at once, " +
+			"and after Close so can another.",
+		variants: []variant{mutex, fair, write, reader, permit},
+		check: func(c *run) {
+			a, b := c.node(pawl.Options{AsyncUnlock: true}), c.node(pawl.Options{})
+			first := c.acquire(c.lock(a, c.name), 0)
+			a.stall()
+			c.release(first)
+			c.within(0, "the release is in flight", func() bool { return a.blockedRequests() > 0 })
+			a.heal()
+
+			c.mustAcquireAtOnce("the same client", c.lock(a, c.name))
+			a.Close()
+			c.mustAcquireAtOnce("another client after Close", c.lock(b, c.name))
+		},
+	},
+	{
 		Name:     "no minimum after a rollback",
 		Sentence: "MinHold does not apply to a lock that All or Schedule.Try acquired and then had to release unused.",
 		with:     []driver.Kind{driver.Exclusive},
@@ -84,6 +102,17 @@ var optionCases = []Case{
 			}
 		},
 	},
+}
+
+// mustAcquireAtOnce locks and unlocks l, which no TryLock may find held.
+func (c *run) mustAcquireAtOnce(who string, l pawl.Locker) {
+	c.within(0, who+" gets a response", func() bool {
+		err := l.TryDo(c.ctx, func(context.Context) error { return nil })
+		if err != nil && !slow(err) {
+			c.failf("%s: %v", who, err)
+		}
+		return err == nil
+	})
 }
 
 var limitCases = []Case{
