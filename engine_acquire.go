@@ -10,6 +10,7 @@ import (
 	"github.com/pawl-lock/pawl/internal/client/lockerr"
 	"github.com/pawl-lock/pawl/internal/client/pending"
 	"github.com/pawl-lock/pawl/internal/client/retry"
+	"github.com/pawl-lock/pawl/internal/scheduler/plan"
 )
 
 // This file has the loop of Lock and TryLock. target.contend waits in the local queue and sends requests, and
@@ -29,6 +30,9 @@ const (
 
 // acquire is Lock or TryLock: obtain, with validation, events and deadlock warnings around it.
 func (t *target) acquire(ctx context.Context, mode acquireMode) (*Lease, error) {
+	if ctx.Value(plan.UnplannedKey{}) != nil {
+		t = t.ofUnplannedJob()
+	}
 	return t.withEvents(ctx, func(ctx context.Context) (*Lease, error) {
 		if mode == modeWait {
 			defer t.watchForDeadlock(ctx)()
@@ -77,15 +81,17 @@ func (t *target) obtain(ctx context.Context, mode acquireMode) (*Lease, error) {
 	return l, err
 }
 
-// awaitReleases waits for the client's own releases of the name, so that they cannot be the reason for an error. A Lock of
-// the same kind needs no such wait, since it queues behind them.
+// awaitReleases waits for the client's own releases of the name, so that the backend does not count it as in use for them.
+// A Lock of the same kind and limit needs no such wait, since it queues behind them.
 func (t *target) awaitReleases(ctx context.Context, mode acquireMode, releases []*pending.Release) error {
 	for _, r := range releases {
-		if mode == modeWait && r.Kind == t.kind {
+		if mode == modeWait && r.Kind == t.kind && r.Limit == t.limit {
 			continue
 		}
 		select {
 		case <-r.Done:
+		case <-t.client.closing:
+			return lockerr.Wrap("lock", t.name, ErrClosed)
 		case <-ctx.Done():
 			return t.interrupted(ctx)
 		}

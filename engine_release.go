@@ -185,13 +185,16 @@ func (e *leaseEnd) release(ctx context.Context, cancel context.CancelFunc) error
 // release stores nothing.
 func (e *leaseEnd) mayReleaseInBackground() bool {
 	h := e.lease.hold
-	return h.client.opts.AsyncUnlock && e.reason == byUnlock && h.Kind != driver.Leader && h.result == nil && h.minHoldLeft() == 0
+	if !h.client.opts.AsyncUnlock || h.Kind == driver.Leader || h.Kind == driver.Once {
+		return false
+	}
+	return e.reason == byUnlock && h.result == nil && h.minHoldLeft() == 0
 }
 
 // startRelease carries out doRelease in a goroutine of its own. It returns false if too many of those are running.
 func (e *leaseEnd) startRelease(ctx context.Context, cancel context.CancelFunc) bool {
 	h, c := e.lease.hold, e.lease.hold.client.core
-	r := c.releases.Begin(h.Name, h.Kind)
+	r := c.releases.Begin(h.Name, h.Kind, h.limit)
 	if r == nil {
 		return false
 	}

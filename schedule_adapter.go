@@ -43,6 +43,14 @@ func (c *Client) jobTarget(l scheduler.Lock) *target {
 	return &t
 }
 
+// ofUnplannedJob returns t as the mutex of a job that another scheduler runs: see plan.UnplannedKey.
+func (t *target) ofUnplannedJob() *target {
+	job, view := *t, *t.client
+	view.scheduled, view.opts.AsyncUnlock = true, false
+	job.client = &view
+	return &job
+}
+
 // jobLocks implements scheduler.Locks.
 type jobLocks struct{ client *Client }
 

@@ -1,13 +1,16 @@
 package gocronlock_test
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/cronlock/gocronlock"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/memlock"
 )
 
@@ -35,6 +38,34 @@ func TestEventsOfJobWithoutPlanAreScheduled(t *testing.T) {
 		want := []pawl.Op{pawl.Waiting, pawl.Acquired, pawl.Waiting, pawl.Failed, pawl.Released}
 		if !slices.Equal(scheduled, want) {
 			t.Errorf("the scheduled events are %v, want %v", scheduled, want)
+		}
+	})
+}
+
+func TestJobWithoutPlanIsFreeAfterUnlockDespiteAsyncUnlock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		backend := memlock.New()
+		other := pawl.New(backend.Share())
+		defer other.Close()
+		slow := testkit.WithFault(backend, func(ctx context.Context, c testkit.Call) error {
+			if c.Method == "Release" {
+				time.Sleep(time.Second)
+			}
+			return c.Send(ctx)
+		})
+		locks := pawl.New(slow).With(pawl.Options{AsyncUnlock: true})
+		defer locks.Close()
+		run, err := (&gocronlock.Locker{Locks: locks}).Lock(t.Context(), "report")
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		time.Sleep(time.Second) // longer than the minimum hold
+		if err := run.Unlock(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if info, err := other.Inspect(t.Context(), "cron:report"); err != nil || len(info.Holders) > 0 {
+			t.Errorf("after Unlock, got the holders %v and the error %v", info.Holders, err)
 		}
 	})
 }

@@ -22,13 +22,14 @@ type Releases struct {
 
 // Release is one release in flight.
 type Release struct {
-	Name string
-	Kind driver.Kind
-	Done chan struct{} // closed by Releases.End
+	Name  string
+	Kind  driver.Kind
+	Limit int           // of a semaphore
+	Done  chan struct{} // closed by Releases.End
 }
 
 // Begin adds a release. It returns nil if Max are pending.
-func (p *Releases) Begin(name string, kind driver.Kind) *Release {
+func (p *Releases) Begin(name string, kind driver.Kind, limit int) *Release {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.count.Load() == Max {
@@ -38,7 +39,7 @@ func (p *Releases) Begin(name string, kind driver.Kind) *Release {
 	if p.byName == nil {
 		p.byName = map[string][]*Release{}
 	}
-	r := &Release{name, kind, make(chan struct{})}
+	r := &Release{name, kind, limit, make(chan struct{})}
 	p.byName[name] = append(p.byName[name], r)
 	p.count.Add(1)
 	return r

@@ -9,7 +9,7 @@ import (
 
 func TestEndedReleasesLeaveNothing(t *testing.T) {
 	var p Releases
-	first, second, other := p.Begin("a", driver.Read), p.Begin("a", driver.Read), p.Begin("b", driver.Read)
+	first, second, other := p.Begin("a", driver.Read, 0), p.Begin("a", driver.Read, 0), p.Begin("b", driver.Read, 0)
 	before := p.Of("a")
 
 	p.End(first)

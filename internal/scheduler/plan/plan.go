@@ -15,7 +15,7 @@ type Plan interface {
 }
 
 // UnplannedKey is a context key. It marks the acquisition of a plain mutex for a job whose plan only another scheduler
-// knows, so that its events count as scheduled.
+// knows, so that its events count as scheduled, and Unlock waits for its release.
 type UnplannedKey struct{}
 
 // Every is the plan of a fixed period. Its ticks are multiples of the period since the year 1, in UTC, so they are the

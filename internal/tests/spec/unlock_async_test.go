@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"runtime"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -14,6 +15,7 @@ import (
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/internal/client/carried"
 	"github.com/pawl-lock/pawl/internal/client/pending"
+	"github.com/pawl-lock/pawl/internal/scheduler/plan"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/memlock"
 )
@@ -94,6 +96,70 @@ func TestLockDoesNotWaitForTheAsyncReleaseOfAnotherPermit(t *testing.T) {
 				want(t, "Do", a.Semaphore("x", 2).Do(t.Context(), nothing), nil)
 			}
 		}), time.Duration(0))
+	})
+}
+
+func TestLockBehindAnAsyncReleaseHasNoTimeLimit(t *testing.T) {
+	inWorld(t, func(t *world) {
+		a, _ := t.asyncProcess()
+		b, _ := t.process()
+		other := t.must(b.RWMutex("x").RLocker())
+		time.AfterFunc(10*time.Second, func() { other.Unlock() })
+
+		t.must(a.RWMutex("x").RLocker()).Unlock()
+		want(t, "Do", a.RWMutex("x").Do(t.Context(), nothing), nil)
+	})
+}
+
+func TestAsyncUnlockKeepsAHoldThatAnotherLeaseUses(t *testing.T) {
+	inWorld(t, func(t *world) {
+		a, wire := t.asyncProcess()
+		first, second := t.must(a.RWMutex("x").RLocker()), t.must(a.RWMutex("x").RLocker())
+		defer second.Unlock()
+
+		first.Unlock()
+		synctest.Sleep(releaseTime)
+		want(t, "releases", wire.Calls("Release"), 0)
+	})
+}
+
+// Readers with the same options share a hold, and the options of the hold decide how it is released.
+func TestReaderWithoutAsyncUnlockWaitsBesideOneWithIt(t *testing.T) {
+	inWorld(t, func(t *world) {
+		a, wire := t.process()
+		wire.all("Release", fault{Before: releaseTime})
+		first := t.must(a.With(asyncUnlock).RWMutex("x").RLocker())
+		second := t.must(a.RWMutex("x").RLocker())
+
+		first.Unlock()
+		want(t, "the time of Unlock", timeOf(func() { second.Unlock() }), releaseTime)
+	})
+}
+
+// The limit of a semaphore's first user lasts for as long as the name is in use.
+func TestNewLimitAppliesAfterAnAsyncUnlock(t *testing.T) {
+	inWorld(t, func(t *world) {
+		a, _ := t.asyncProcess()
+		t.must(a.Semaphore("x", 2)).Unlock()
+
+		l, err := a.Semaphore("x", 5).Lock(t.Context())
+		want(t, "Lock", err, nil)
+		defer l.Unlock()
+		info, _ := a.Inspect(t.Context(), "x")
+		want(t, "the limit", info.Limit, 5)
+	})
+}
+
+func TestCloseEndsTheWaitBehindAnAsyncRelease(t *testing.T) {
+	inWorld(t, func(t *world) {
+		a, _ := t.asyncProcess()
+		t.must(a.Mutex("x")).Unlock()
+		time.AfterFunc(releaseTime/2, func() { a.Close() })
+
+		want(t, "the time of TryLock", timeOf(func() {
+			wantIs(t, a.Mutex("x").TryDo(t.Context(), nothing), pawl.ErrClosed)
+		}), releaseTime/2)
+		synctest.Sleep(releaseTime)
 	})
 }
 
@@ -184,6 +250,15 @@ func TestCallsThatWaitDespiteAsyncUnlock(t *testing.T) {
 		},
 		"a failed Once": func(t *world, a *pawl.Client) {
 			pawl.Once(t.Context(), a, "x", time.Hour, func(context.Context) (int, error) { return 0, errGaveUp })
+		},
+		"a Once that its function unlocks": func(t *world, a *pawl.Client) {
+			pawl.Once(t.Context(), a, "x", time.Hour, func(ctx context.Context) (int, error) {
+				pawl.FromContext(ctx, "x").Unlock()
+				return 0, errGaveUp
+			})
+		},
+		"a job of gocronlock without a plan": func(t *world, a *pawl.Client) {
+			a.Mutex("x").TryDo(context.WithValue(t.Context(), plan.UnplannedKey{}, true), nothing)
 		},
 		"a minimum hold": func(t *world, a *pawl.Client) {
 			t.must(a.With(pawl.Options{MinHold: time.Hour}).Mutex("x")).Unlock()
@@ -279,5 +354,49 @@ func TestAsyncReleaseDoesNotUseTheCallersContext(t *testing.T) {
 		want(t, "Do", locks.Mutex("x").Do(ctx, nothing), nil)
 		locks.Close()
 		want(t, "releases with the caller's values", traced.Load(), int64(0))
+	})
+}
+
+// readCounter is a context that counts the reads of its values.
+type readCounter struct {
+	context.Context
+	reads atomic.Int64
+}
+
+func (c *readCounter) Value(key any) any {
+	c.reads.Add(1)
+	return c.Context.Value(key)
+}
+
+func TestEventOfAnAsyncReleaseDoesNotReadTheCallersContext(t *testing.T) {
+	inWorld(t, func(t *world) {
+		a, _ := t.asyncProcess(pawl.Options{OnEvent: func(pawl.Event) {}})
+		ctx := &readCounter{Context: context.Background()}
+		want(t, "Do", a.Mutex("x").Do(ctx, nothing), nil)
+
+		ctx.reads.Store(0)
+		synctest.Sleep(releaseTime)
+		want(t, "reads after Do has returned", ctx.reads.Load(), int64(0))
+	})
+}
+
+// A tracer ends its span at Released, and a gauge of holders must not count two.
+func TestAsyncReleaseIsTracedBeforeTheNextAcquisition(t *testing.T) {
+	type key struct{}
+	inWorld(t, func(t *world) {
+		var events []string
+		a, _ := t.asyncProcess(pawl.Options{Trace: func(ctx context.Context, e pawl.Event) context.Context {
+			if e.Op != pawl.Waiting {
+				events = append(events, fmt.Sprint(e.Op, " ", ctx.Value(key{}), " after ", e.Took))
+			}
+			return ctx
+		}})
+		for call := range 2 {
+			want(t, "Do", a.Mutex("x").Do(context.WithValue(t.Context(), key{}, call), nothing), nil)
+		}
+
+		a.Close()
+		want(t, "the events", strings.Join(events, ", "),
+			"acquired 0 after 0s, released 0 after 0s, acquired 1 after 1s, released 1 after 0s")
 	})
 }
