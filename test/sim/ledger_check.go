@@ -106,8 +106,9 @@ func (l *ledger) leak() string {
 	holds := core.FieldByName("timers").FieldByName("holds").Len() + core.FieldByName("unreleased").Len()
 	cleanups := core.FieldByName("cleanups").FieldByName("byID").Len()
 	tasks := core.FieldByName("tasks").FieldByName("n").Int()
-	if queues+holds+cleanups > 0 || tasks != 0 {
-		return fmt.Sprintf("%d queues, %d holds, %d cleanups and %d tasks", queues, holds, cleanups, tasks)
+	releases := core.FieldByName("releases").FieldByName("byName").Len()
+	if queues+holds+cleanups+releases > 0 || tasks != 0 {
+		return fmt.Sprintf("%d queues, %d holds, %d cleanups, %d pending releases and %d tasks", queues, holds, cleanups, releases, tasks)
 	}
 	return ""
 }

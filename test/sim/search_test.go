@@ -24,7 +24,7 @@ var (
 	forFlag      = flag.Duration("for", 0, "how long TestSearch runs")
 	firstFlag    = flag.Bool("first", false, "end TestSearch at its first failure")
 	saveFlag     = flag.String("save", "", "let TestSearch look for a program that fails under many seeds, and write it to this file")
-	withFlag     = flag.String("with", "", "skip the programs that lack this operation or fault")
+	withFlag     = flag.String("with", "", "skip the programs that lack this operation, fault or field of a step")
 	outFlag      = flag.String("out", "", "the directory for failing programs (default: the temporary directory)")
 	shrinkFlag   = flag.Duration("shrink", 30*time.Second, "how long a failing program is shrunk")
 	reportsFlag  = flag.Int("reports", 1, "how many failures of each check and backend are shrunk and printed")

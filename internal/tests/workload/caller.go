@@ -62,7 +62,7 @@ func (r *Runner) begin(ctx context.Context, p *Process, s *Step, outer []*Lease)
 
 func (s *Step) options() pawl.Options {
 	return pawl.Options{TTL: s.ttl(), Wait: s.Wait.Std(), MinHold: s.MinHold.Std(), MaxHold: s.MaxHold.Std(),
-		Linger: s.Linger.Std(), Span: s.Span, NoKeepalive: s.NoKeepalive, NoReentry: s.NoReentry}
+		Linger: s.Linger.Std(), Span: s.Span, NoKeepalive: s.NoKeepalive, NoReentry: s.NoReentry, AsyncUnlock: s.AsyncUnlock}
 }
 
 func (s *Step) ttl() time.Duration { return cmp.Or(s.TTL.Std(), defaultTTL) }

@@ -37,6 +37,7 @@ var checks = []struct {
 	{"false-loss", checkLosses},
 	{"error-class", checkErrors},
 	{"false-busy", checkBusy},
+	{"own-release", checkOwnRelease},
 	{"striped", checkStriped},
 	{"inspect", checkInspect},
 	{"time-limit", checkTimeLimits},

@@ -24,10 +24,19 @@ func checkTimeLimits(a *analysis) {
 	}
 	for _, l := range a.Leases {
 		a.limit(l, "Unlock", l.Unlocked-l.Unlocking, unlockLimit)
+		if l.releasesInBackground() {
+			a.limit(l, "Unlock with AsyncUnlock", l.Unlocked-l.Unlocking, 0)
+		}
 	}
 	for _, p := range a.Processes {
 		a.limit(p, "Close", p.Exited-p.Exiting, a.closeWait(p)+closeLimit)
 	}
+}
+
+// releasesInBackground reports whether AsyncUnlock is sure to apply to l. No program has enough callers to reach its bound.
+func (l *Lease) releasesInBackground() bool {
+	step := l.Call.Step
+	return step.AsyncUnlock && step.MinHold == 0 && l.Kind != Leader && l.Root == l && l.UnlockErr == nil
 }
 
 // closeWait returns how long the Close of p may wait for leases: for each call until it ends, and at most for its TTL.

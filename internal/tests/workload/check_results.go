@@ -186,6 +186,25 @@ func checkBusy(a *analysis) {
 	}
 }
 
+// checkOwnRelease: a client is not refused because of a lease that it has unlocked, even with AsyncUnlock. checkBusy
+// would miss that, since it accepts any recent holder as a reason.
+func checkOwnRelease(a *analysis) {
+	for _, c := range a.Calls {
+		refused := c.foundBusy() || errors.Is(c.Err, pawl.ErrMismatch) && c.Cancelled == 0
+		if !refused || c.Step.Do != "lock" || c.Attaches != nil || len(c.Outer) > 0 || c.Process.Exit == Crashed {
+			continue
+		}
+		during := span{c.Began - a.roundTrips(10) - a.Traits.Poll, c.Ended + a.roundTrips(10)}
+		mayRefuse := func(other *Call) bool {
+			unlockedBefore := other.Process == c.Process && other.Step.Do == "lock" && other.Err == nil && other.Ended < c.Began
+			return other != c && during.overlaps(span{other.Began, other.Ended}) && !unlockedBefore
+		}
+		if a.calm(c, during) && !slices.ContainsFunc(a.calls[c.Step.Locks[0].Name], mayRefuse) {
+			a.failf("%v: %q, but only its own client had the lock, and has unlocked it", c, c.Err)
+		}
+	}
+}
+
 // timedOutBesideGrant reports whether Options.Wait has ended c within a few round trips, during which another caller was
 // in its way although the two could have shared the lock: one of its process got the name, one of another process
 // wrote to its record, or c had to pause for the renewal of a holder.

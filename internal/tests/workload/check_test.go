@@ -63,6 +63,8 @@ func TestChecksRejectFalsifiedHistories(t *testing.T) {
 	lateFair, lateOnce := fair, once
 	lateFair.At = 500 * millisecond
 	lateOnce.At = 3 * second
+	lateTry := mutex
+	lateTry.Try, lateTry.At = true, second
 
 	cases := map[string]struct {
 		steps   []Step
@@ -104,6 +106,10 @@ func TestChecksRejectFalsifiedHistories(t *testing.T) {
 		"false-loss":  {[]Step{mutex}, func(h *History) { h.Leases[0].Lost = pawl.Expired }},
 		"error-class": {[]Step{mutex}, func(h *History) { h.Calls[0].Err = errors.New("strange") }},
 		"false-busy":  {[]Step{mutex}, func(h *History) { h.Calls[0].Err = pawl.ErrHeld }},
+		"own-release": {[]Step{mutex, lateTry}, func(h *History) {
+			h.Calls[1].Process = h.Calls[0].Process
+			h.Calls[1].Err = pawl.ErrHeld
+		}},
 		"striped": {[]Step{{Do: "striped", Locks: segments, Pick: inNoSegment}},
 			func(h *History) { h.Calls[0].Leases = h.Calls[0].Leases[:1] }},
 		"inspect":     {[]Step{mutex, on("inspect", mutex.Locks[0])}, func(h *History) { h.Calls[1].Result = 0 }},

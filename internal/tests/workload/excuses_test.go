@@ -486,3 +486,45 @@ func TestWaitingCountsExcusedTime(t *testing.T) {
 		t.Errorf("%v of %v are excused, want 1s of 4s", excused, waited)
 	}
 }
+
+func TestOnlyAnotherClientMayBeRefusedAfterAnAsyncUnlock(t *testing.T) {
+	locks := []Lock{{Kind: Fair, Name: mutexName}}
+	cases := map[string]struct {
+		change   func(first, next *Call)
+		rejected bool
+	}{
+		"the same client":         {func(first, next *Call) { next.Process = first.Process }, true},
+		"another client":          {func(_, _ *Call) {}, false},
+		"before Unlock has ended": {func(first, next *Call) { next.Process, first.Ended = first.Process, next.Ended }, false},
+	}
+	for name, c := range cases {
+		t.Run(name, func(t *testing.T) {
+			h := record(t, Step{Do: "lock", Locks: locks, AsyncUnlock: true}, Step{Do: "lock", Locks: locks, Try: true})
+			h.Program.Latency = 5 * millisecond
+			h.Calls[1].Err = pawl.ErrHeld
+			c.change(h.Calls[0], h.Calls[1])
+			expect(t, h, "own-release", c.rejected)
+		})
+	}
+}
+
+func TestAsyncUnlockMayWaitOnlyWhereItDoesNotApply(t *testing.T) {
+	cases := map[string]struct {
+		change   func(*Lease)
+		rejected bool
+	}{
+		"an ordinary lease": {func(*Lease) {}, true},
+		"a minimum hold":    {func(l *Lease) { l.Call.Step.MinHold = second }, false},
+		"a leader":          {func(l *Lease) { l.Kind = Leader }, false},
+		"a loss":            {func(l *Lease) { l.UnlockErr = pawl.ErrLost }, false},
+		"a nested lease":    {func(l *Lease) { l.Root = &Lease{Call: l.Call} }, false},
+	}
+	for name, c := range cases {
+		t.Run(name, func(t *testing.T) {
+			h := record(t, Step{Do: "lock", Locks: []Lock{{Kind: Exclusive, Name: mutexName}}, AsyncUnlock: true})
+			h.Leases[0].Unlocked += 10 * time.Millisecond
+			c.change(h.Leases[0])
+			expect(t, h, "time-limit", c.rejected)
+		})
+	}
+}

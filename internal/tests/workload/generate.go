@@ -67,6 +67,7 @@ func Generate(target Target, seed uint64) *Program {
 	if g.program.Uses("turn") && slices.Contains(target.Kinds, Once) && g.oneIn(3) {
 		g.addCronLines()
 	}
+	g.addAsyncUnlock() // last, so that it reaches the steps of all the functions above
 
 	slices.SortStableFunc(g.program.Steps, func(a, b *Step) int { return cmp.Compare(a.At, b.At) })
 	slices.SortStableFunc(g.program.Faults, func(a, b *Fault) int { return cmp.Compare(a.At, b.At) })

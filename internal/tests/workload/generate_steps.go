@@ -135,6 +135,23 @@ func (g *generator) addInterruptions() {
 	}
 }
 
+// addAsyncUnlock sets that option in some steps. It may add a caller that tries a lock again as soon as it has unlocked
+// it. That lock has a name of its own, since any other caller would excuse a refusal.
+func (g *generator) addAsyncUnlock() {
+	const feature = "async unlock"
+	for _, s := range flatten(g.program.Steps) {
+		s.AsyncUnlock = g.use(feature)
+	}
+	if !g.use(feature) {
+		return
+	}
+
+	lock := g.lock()
+	lock.Name = privateName
+	g.program.Steps = append(g.program.Steps, &Step{Do: "lock", At: g.upTo(g.horizon), Process: g.IntN(g.program.Processes),
+		Locks: []Lock{lock}, TTL: pick(g, g.ttls...), Try: true, Callback: g.oneIn(2), AsyncUnlock: true, MoreRounds: 3})
+}
+
 // lock draws a lock of one of the program's kinds.
 func (g *generator) lock() Lock { return g.lockOf(pick(g, g.kinds...)) }
 

@@ -30,6 +30,7 @@ const (
 	semaphoreName = "SEM"
 	stripedName   = "ST"
 	scheduleName  = "JOB"
+	privateName   = "OWN" // only one step uses it
 )
 
 var (

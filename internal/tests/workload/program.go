@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 	"time"
 )
@@ -53,7 +54,7 @@ type Step struct {
 	// The fields of pawl.Options. The default TTL is a second.
 	TTL, Wait, MinHold, MaxHold, Linger Duration `json:",omitzero"`
 	Span                                int      `json:",omitzero"`
-	NoKeepalive, NoReentry              bool     `json:",omitzero"`
+	NoKeepalive, NoReentry, AsyncUnlock bool     `json:",omitzero"`
 
 	Timeout       Duration `json:",omitzero"` // the context of the call ends after this time,
 	AfterRequests int      `json:",omitzero"` // or during this request of its process
@@ -98,10 +99,13 @@ type Fault struct {
 // Has reports whether an option of the backend is on.
 func (p *Program) Has(option string) bool { return slices.Contains(p.Options, option) }
 
-// Uses reports whether the program has an operation or a fault of that name.
+// Uses reports whether the program has an operation or a fault of that name, or a step that sets the field of that name.
 func (p *Program) Uses(name string) bool {
-	return slices.ContainsFunc(flatten(p.Steps), func(s *Step) bool { return s.Do == name }) ||
-		slices.ContainsFunc(p.Faults, func(f *Fault) bool { return f.Do == name })
+	uses := func(s *Step) bool {
+		field := reflect.ValueOf(s).Elem().FieldByName(name)
+		return s.Do == name || field.IsValid() && !field.IsZero()
+	}
+	return slices.ContainsFunc(flatten(p.Steps), uses) || slices.ContainsFunc(p.Faults, func(f *Fault) bool { return f.Do == name })
 }
 
 // MaxTTL returns the longest TTL that the program uses.
