@@ -38,7 +38,7 @@ var checks = []struct {
 	{[]string{"exclusion", "permits", "silent-overlap", "once", "tick-twice", "min-hold"}, lockBroken, (*history).outages},
 	{[]string{"token-order"}, tokenBroken, (*history).allEffects},
 	{[]string{"false-loss"}, unavailable, (*history).causesOfLoss},
-	{[]string{"idle", "idle-shared", "re-entry", "false-busy"}, unavailable, (*history).allEffects},
+	{[]string{"idle", "idle-shared", "re-entry", "false-busy", "own-release"}, unavailable, (*history).allEffects},
 	{[]string{"lease-state", "error-class", "max-hold", "force-release", "striped", "inspect", "time-limit", "fairness",
 		"close", "leftover"}, never, (*history).allEffects},
 }

@@ -26,3 +26,19 @@ func TestSeedDeterminesPlan(t *testing.T) {
 		}
 	}
 }
+
+func TestClientsWithAndWithoutAsyncUnlockShareLocks(t *testing.T) {
+	plan, err := newPlan("redis", "client killed", 0, 1, 6*time.Second)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, p := range plan[0].programs()[:2] {
+		async := map[bool]int{}
+		for _, s := range p.Steps {
+			async[s.AsyncUnlock]++
+		}
+		if async[true] == 0 || async[true] != async[false] {
+			t.Errorf("%s: %d steps have the option and %d do not, want as many of each", p.name, async[true], async[false])
+		}
+	}
+}
