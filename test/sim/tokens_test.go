@@ -3,8 +3,10 @@ package sim
 import (
 	"math/rand/v2"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/internal/tests/workload"
 )
 
@@ -40,5 +42,43 @@ func TestQuorumTokensRiseAfterLosses(t *testing.T) {
 		if r := runAndCollect(t, b, p, logNothing); len(r.violations) > 0 {
 			t.Errorf("VIOLATION: seed %d: %v", seed, r.violations)
 		}
+	}
+}
+
+// On the model of Redis, a name is unused for almost a day, and then all clocks are set back. The next process reads only
+// the name's own key, so that key must still be there: see docs/internals/redis.md.
+func TestTokensRiseAcrossAClockThatIsSetBackByADay(t *testing.T) {
+	for name, p := range map[string]*workload.Program{
+		"shards":  {Servers: 1, Options: []string{proxied}},
+		"Redlock": {Servers: 3, Options: []string{noMerging, oddOnly}},
+	} {
+		check := func(t *testing.T) {
+			w := &world{program: p, backend: &backend{newServer: redisWith(ownLayout), traits: redisTraits, quorum: p.Servers > 1}}
+			w.startServers()
+			w.newRunner()
+			time.Sleep(48 * time.Hour) // so that no server seems to have restarted recently
+			tokenOf := func(slot int) int64 {
+				d := w.connect(w.runner.NewProcess(slot))
+				defer d.Close()
+				locks := pawl.New(d).With(pawl.Options{TTL: p.MaxTTL()})
+				defer locks.Close()
+				lease, err := locks.Mutex("orders").Lock(t.Context())
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer lease.Unlock()
+				return lease.Token()
+			}
+
+			first := tokenOf(0)
+			time.Sleep(23 * time.Hour)
+			for _, s := range w.servers {
+				s.(*redisServer).StepClock(-24 * time.Hour)
+			}
+			if second := tokenOf(1); second <= first {
+				t.Errorf("VIOLATION: token %d follows %d", second, first)
+			}
+		}
+		t.Run(name, func(t *testing.T) { synctest.Test(t, check) })
 	}
 }
