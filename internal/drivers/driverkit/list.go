@@ -28,8 +28,14 @@ func IsAboutOneEntry(err error) bool {
 // concurrently, to hide the latency, and ends early only if the backend fails for all of those.
 func List(ctx context.Context, names func() ([]string, error),
 	inspect func(string) (driver.Record, error)) iter.Seq2[driver.Record, error] {
-	return list(ctx, names, func(name string) entry[driver.Record] {
-		r, err := inspect(name)
+	return ListInBatches(ctx, names, func([]string) func(string) (driver.Record, error) { return inspect })
+}
+
+// ListInBatches is [List] for a backend that can read several records with one request. inspectBatch gets the names that
+// are read concurrently, and returns the function that inspects each of them.
+func ListInBatches(ctx context.Context, names func() ([]string, error),
+	inspectBatch func([]string) func(string) (driver.Record, error)) iter.Seq2[driver.Record, error] {
+	return list(ctx, names, inspectBatch, func(r driver.Record, err error) entry[driver.Record] {
 		inUse := len(r.Holds) > 0 || r.Waiters > 0
 		return entry[driver.Record]{value: r, absent: !inUse, err: err}
 	})
@@ -39,8 +45,8 @@ func List(ctx context.Context, names func() ([]string, error),
 // reads concurrently and ends early as [List] does. read returns driver.ErrNotHeld for a name without a result.
 func ListResults(ctx context.Context, names func() ([]string, error),
 	read func(string) (driver.Result, error)) iter.Seq2[driver.Result, error] {
-	return list(ctx, names, func(name string) entry[driver.Result] {
-		r, err := read(name)
+	readBatch := func([]string) func(string) (driver.Result, error) { return read }
+	return list(ctx, names, readBatch, func(r driver.Result, err error) entry[driver.Result] {
 		if errors.Is(err, driver.ErrNotHeld) {
 			return entry[driver.Result]{absent: true}
 		}
@@ -56,7 +62,8 @@ type entry[T any] struct {
 }
 
 // list yields the values of the names, in their order. If some cannot be read, it ends with [ErrIncomplete].
-func list[T any](ctx context.Context, names func() ([]string, error), read func(string) entry[T]) iter.Seq2[T, error] {
+func list[T any](ctx context.Context, names func() ([]string, error), readBatch func([]string) func(string) (T, error),
+	entryOf func(T, error) entry[T]) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		var none T
 		all, err := names()
@@ -68,9 +75,9 @@ func list[T any](ctx context.Context, names func() ([]string, error), read func(
 
 		var unread error
 		for some := range slices.Chunk(all, 64) {
-			entries := make([]entry[T], len(some))
+			read, entries := readBatch(some), make([]entry[T], len(some))
 			task.Each(some, len(some), func(i int, name string) {
-				entries[i] = read(name)
+				entries[i] = entryOf(read(name))
 				if IsAboutOneEntry(entries[i].err) {
 					callctx.ReportProgress(ctx)
 				}

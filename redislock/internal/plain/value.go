@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/redislock/internal/holds"
 	"github.com/pawl-lock/pawl/redislock/internal/server"
 )
@@ -100,7 +101,7 @@ func (d *Driver) Inspect(ctx context.Context, name string) (driver.Record, error
 // List scans the whole database. It yields every string key that begins with the prefix, since each of them is a lock
 // to this layout: give locks a Prefix of their own.
 func (d *Driver) List(ctx context.Context, prefix string) iter.Seq2[driver.Record, error] {
-	return d.server.List(ctx, d, func(keys []string) (names []string) {
+	namesOf := func(keys []string) (names []string) {
 		for _, key := range keys {
 			name := strings.TrimPrefix(key, d.layout.prefix)
 			if d.layout.Check(driver.Hold{Kind: driver.Exclusive, Name: name}) == nil {
@@ -108,5 +109,7 @@ func (d *Driver) List(ctx context.Context, prefix string) iter.Seq2[driver.Recor
 			}
 		}
 		return names
-	}, d.layout.prefix+prefix)
+	}
+	return driverkit.List(ctx, func() ([]string, error) { return d.server.ScanNames(ctx, namesOf, d.layout.prefix+prefix) },
+		func(name string) (driver.Record, error) { return d.Inspect(ctx, name) })
 }

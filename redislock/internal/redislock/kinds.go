@@ -28,6 +28,7 @@ var (
 	renew           = server.Load(files, "renew").WithBackups()
 	raise           = server.Load(files, "raise").WithBackups()
 	inspect         = server.Load(files, "inspect").ReadingBackups()
+	inspectMutexes  = server.Load(files, "inspect_mutexes")
 	inspectRedisson = server.Load(files, "inspect_redisson").ReadingBackups()
 )
 

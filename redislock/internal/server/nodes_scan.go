@@ -3,14 +3,12 @@ package server
 import (
 	"cmp"
 	"context"
-	"iter"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/callctx"
-	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
 
@@ -83,15 +81,9 @@ func (do node) findKeys(ctx context.Context, pattern string) (all []string, _ er
 	return all, err
 }
 
-// List is driver.Inspector's. It scans all nodes for keys with these prefixes, and inspects some names at once. namesOf
-// returns the locks that a batch of keys from one node may be.
-func (s *Server) List(ctx context.Context, d driver.Inspector, namesOf func(keys []string) []string,
-	prefixes ...string) iter.Seq2[driver.Record, error] {
-	return driverkit.List(ctx, func() ([]string, error) { return s.scanNames(ctx, namesOf, prefixes) },
-		func(name string) (driver.Record, error) { return d.Inspect(ctx, name) })
-}
-
-func (s *Server) scanNames(ctx context.Context, namesOf func([]string) []string, prefixes []string) ([]string, error) {
+// ScanNames scans all nodes for keys with these prefixes, and returns the names for a listing, sorted. namesOf returns the
+// locks that a batch of keys from one node may be.
+func (s *Server) ScanNames(ctx context.Context, namesOf func(keys []string) []string, prefixes ...string) ([]string, error) {
 	if !s.Cluster { // a replica would respond to SCAN; a user who is denied this key may still scan
 		if _, err := s.Read(ctx, "EXISTS", s.probeKey()); err != nil && !isFinal(err) {
 			return nil, err
