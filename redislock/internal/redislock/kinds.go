@@ -26,7 +26,7 @@ var (
 	resizeShared    = server.Load(files, "resize_shared").WithBackups()
 	resizePermits   = server.Load(files, "resize_permits")
 	renew           = server.Load(files, "renew").WithBackups()
-	raise           = server.Load(files, "raise").WithBackups()
+	raise           = server.Load(files, "raise").WithBackups().Mergeable(3)
 	inspect         = server.Load(files, "inspect").ReadingBackups()
 	inspectMutexes  = server.Load(files, "inspect_mutexes")
 	inspectRedisson = server.Load(files, "inspect_redisson").ReadingBackups()

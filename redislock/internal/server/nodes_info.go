@@ -71,7 +71,8 @@ func (s *Server) Incarnation(ctx context.Context) (id string, age time.Duration,
 	return ParseIncarnation(r.String())
 }
 
-// ParseIncarnation is Incarnation for a reply of INFO with the sections server and replication.
+// ParseIncarnation is Incarnation for a reply of INFO with the sections server and replication. raise.lua of package
+// redislock passes on only the fields that are read here.
 func ParseIncarnation(text string) (id string, age time.Duration, err error) {
 	run, uptime := infoField(text, "run_id"), infoField(text, "uptime_in_seconds")
 	if run == "" {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"regexp"
 	"slices"
 	"strconv"
@@ -16,6 +17,7 @@ import (
 	"github.com/redis/rueidis"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/redislock/internal/dial"
 	"github.com/pawl-lock/pawl/redislock/internal/redislock"
 	"github.com/pawl-lock/pawl/redislock/internal/server"
@@ -220,6 +222,105 @@ func TestFreeMutexesShareCommands(t *testing.T) {
 		if !strings.Contains(stats, "cmdstat_"+want) {
 			t.Errorf("want %s in %s", want, stats)
 		}
+	}
+}
+
+// confirm sends the second round of a quorum for each hold in one script, with a token that is ahead by the given time.
+func (c *scenario) confirm(ahead map[string]time.Duration) (ids []string, errs []error) {
+	ids, errs = make([]string, len(ahead)), make([]error, len(ahead))
+	var calls []func()
+	for i, key := range slices.Sorted(maps.Keys(ahead)) {
+		calls = append(calls, func() {
+			h := *c.holds[key]
+			ids[i], _, errs[i] = c.d.RaiseAndIncarnation(c.t.Context(), h, h.Token+ahead[key].Microseconds())
+		})
+	}
+	c.s.Together(calls...)
+	return ids, errs
+}
+
+func TestMergedRaisesHaveTheirOwnResults(t *testing.T) {
+	s := redistest.Start(t)
+	c := newScenario(t, connect(t, s.Addr, ""), 0)
+	if err := errors.Join(c.step("try", "a/x", "b/x", "c/x", "d/x", "e/x")...); err != nil {
+		t.Fatal(err)
+	}
+	c.do("DEL", "pawl:{b}")
+	c.do("RPUSH", "pawl:{d}:token", "item")
+	ahead := map[string]time.Duration{"a/x": time.Second, "b/x": time.Second, "c/x": 20 * 365 * 24 * time.Hour,
+		"d/x": time.Second, "e/x": time.Minute}
+
+	_, errs := c.confirm(ahead)
+	for i, want := range []error{nil, driver.ErrNotHeld, driver.ErrInvalid, driver.ErrInvalid, nil} {
+		if !errors.Is(errs[i], want) {
+			t.Errorf("%srequest %d: got %v, want %v", testkit.ViolationIf(errs[i] == nil), i, errs[i], want)
+		}
+	}
+	for name, isRaised := range map[string]bool{"a": true, "b": false, "c": false, "e": true} {
+		want, token := "", c.holds[name+"/x"].Token
+		if isRaised {
+			want = fmt.Sprintf("%d+%d", token+ahead[name+"/x"].Microseconds(), token)
+		}
+		if got := c.do("MGET", "pawl:{"+name+"}:token").At(0).String(); got != want {
+			t.Errorf("VIOLATION: the token key of %s has %q, want %q", name, got, want)
+		}
+	}
+}
+
+// The keys of a semaphore have its expiries in the third place, so each request must find its own.
+func TestMergedRaisesOfPermits(t *testing.T) {
+	c := newScenario(t, connect(t, redistest.Start(t).Addr, ""), 0)
+	for _, name := range []string{"a", "b"} {
+		h := &driver.Hold{Kind: driver.Permits, Name: name, ID: "client:" + name, Permits: 1, TTL: time.Hour}
+		p, err := c.d.Enter(t.Context(), driver.Request{Hold: *h, Limit: 2, Notify: func(driver.Signal) {}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		g, err := p.Try(t.Context(), 1)
+		if err != nil {
+			t.Fatal(err)
+		}
+		h.Token, c.holds[name] = g.Token, h
+	}
+	if _, errs := c.confirm(map[string]time.Duration{"a": time.Second, "b": time.Second}); errors.Join(errs...) != nil {
+		t.Error(errs)
+	}
+}
+
+func TestMergedRaisesShareOneRestartCheck(t *testing.T) {
+	s := redistest.Start(t)
+	c := newScenario(t, connect(t, s.Addr, ""), 0)
+	if err := errors.Join(c.step("try", "a/x", "b/x", "c/x")...); err != nil {
+		t.Fatal(err)
+	}
+	ahead := map[string]time.Duration{"a/x": time.Second, "b/x": time.Second, "c/x": time.Second}
+	seen := map[string]bool{}
+	check := func(when string) {
+		ids, errs := c.confirm(ahead)
+		want, _, err := c.d.Incarnation(t.Context())
+		if err := errors.Join(append(errs, err)...); err != nil {
+			t.Fatal(when, err)
+		}
+		if seen[want] || !slices.Equal(ids, []string{want, want, want}) {
+			t.Errorf("VIOLATION: %s: the incarnations are %q, want the new %q", when, ids, want)
+		}
+		seen[want] = true
+	}
+	check("at first")
+	testkit.Retry(t, testkit.Timeout, "raises without a probe or a resent request", func() error {
+		c.do("CONFIG", "RESETSTAT")
+		c.confirm(ahead)
+		stats := c.do("INFO", "commandstats").String()
+		if !strings.Contains(stats, "cmdstat_evalsha:calls=1,") || !strings.Contains(stats, "cmdstat_info:calls=2,") {
+			return fmt.Errorf("want one script, which reads two sections of INFO: %s", stats)
+		}
+		return nil
+	})
+
+	for _, when := range []string{"after a promotion", "after another promotion"} {
+		s.Do("REPLICAOF", "127.0.0.1", strconv.Itoa(s.Port())) // of itself, which keeps its data
+		s.Do("REPLICAOF", "NO", "ONE")
+		check(when)
 	}
 }
 
