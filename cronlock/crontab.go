@@ -3,12 +3,13 @@ package cronlock
 import (
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/robfig/cron/v3"
+
+	"github.com/pawl-lock/pawl/internal/lazyregexp"
 )
 
 // parseCrontab parses five fields or a nickname. An expression that robfig/cron accepts is never rewritten, because
@@ -70,14 +71,14 @@ func fromCrontab(fields []string) ([]string, error) {
 
 // dialects has the syntax of other schedulers, as it appears in one item of a field.
 var dialects = []struct {
-	item            *regexp.Regexp
+	item            lazyregexp.Regexp
 	meaning, remedy string
 }{
-	{regexp.MustCompile(`(?i)^L(W|-\d+)$`), "a day near the end of a month in Spring and Quartz", checkInJob},
-	{regexp.MustCompile(`(?i)^\d+W$`), "the nearest weekday in Spring and Quartz", checkInJob},
-	{regexp.MustCompile(`(?i)^(L|(\d|sun|mon|tue|wed|thu|fri|sat)L|\w+#\d+)$`), "in this form or field",
+	{lazyregexp.New(`(?i)^L(W|-\d+)$`), "a day near the end of a month in Spring and Quartz", checkInJob},
+	{lazyregexp.New(`(?i)^\d+W$`), "the nearest weekday in Spring and Quartz", checkInJob},
+	{lazyregexp.New(`(?i)^(L|(\d|sun|mon|tue|wed|thu|fri|sat)L|\w+#\d+)$`), "in this form or field",
 		"write L as the day of the month, or a weekday such as friL or mon#1"},
-	{regexp.MustCompile(`^H($|[(/])`), "a time that Jenkins chooses", "write a fixed time"},
+	{lazyregexp.New(`^H($|[(/])`), "a time that Jenkins chooses", "write a fixed time"},
 }
 
 const checkInJob = "run the job on all days that may match and let it check the date, or implement pawl.Plan"
@@ -86,7 +87,7 @@ const checkInJob = "run the job on all days that may match and let it check the 
 func refuseDialect(fields []string) error {
 	for item := range strings.SplitSeq(strings.Join(fields, ","), ",") {
 		for _, d := range dialects {
-			if d.item.MatchString(item) {
+			if d.item().MatchString(item) {
 				return fmt.Errorf("%q, %s, is not supported: %s", item, d.meaning, d.remedy)
 			}
 		}

@@ -5,13 +5,14 @@ package cronlock
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/robfig/cron/v3"
+
+	"github.com/pawl-lock/pawl/internal/lazyregexp"
 )
 
 // The positions of the two day fields.
@@ -23,14 +24,14 @@ const (
 // A monthlyDay reports whether a date is one such as "the last Friday of a month".
 type monthlyDay func(date time.Time) bool
 
-var monthlyWeekdayPattern = regexp.MustCompile(`(?i)^(\d+|sun|mon|tue|wed|thu|fri|sat)(L|#\d+)$`)
+var monthlyWeekdayPattern = lazyregexp.New(`(?i)^(\d+|sun|mon|tue|wed|thu|fri|sat)(L|#\d+)$`)
 
 // parseMonthlyDay returns the day that an item of the given field means, or nil if it is an ordinary item.
 func parseMonthlyDay(field int, item string) (monthlyDay, error) {
 	if field == dayField && strings.EqualFold(item, "L") {
 		return func(date time.Time) bool { return date.AddDate(0, 0, 1).Day() == 1 }, nil
 	}
-	m := monthlyWeekdayPattern.FindStringSubmatch(item)
+	m := monthlyWeekdayPattern().FindStringSubmatch(item)
 	if field != weekdayField || m == nil {
 		return nil, nil
 	}

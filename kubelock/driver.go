@@ -15,13 +15,13 @@ import (
 	"log/slog"
 	"net/http"
 	"net/url"
-	"regexp"
 	"strings"
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/drivers/records"
+	"github.com/pawl-lock/pawl/internal/lazyregexp"
 )
 
 // Options configure a [Driver]. The zero value of each field is its default.
@@ -63,7 +63,7 @@ var (
 // maxRecord leaves room for other annotations within the 256 KiB that Kubernetes allows an object.
 const maxRecord = 240 << 10
 
-var dnsLabel = regexp.MustCompile(`^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$`)
+var dnsLabel = lazyregexp.New(`^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$`)
 
 // New returns a driver for the API server at a URL such as "https://10.0.0.1:6443". client authenticates the requests,
 // as one from client-go's rest.HTTPClientFor does, and remains the caller's. New does no I/O. Its errors match
@@ -82,7 +82,7 @@ func New(client *http.Client, server string, o Options) (*Driver, error) {
 	case err != nil || u.Scheme != "https" && u.Scheme != "http" || u.Host == "" || u.User != nil || u.RawQuery != "" ||
 		u.Fragment != "":
 		return nil, invalid("the API server's URL must have the form https://host:port, without credentials")
-	case !dnsLabel.MatchString(o.Namespace):
+	case !dnsLabel().MatchString(o.Namespace):
 		return nil, invalid("set Options.Namespace to the name of a namespace, not %q", o.Namespace)
 	}
 	opts := records.Options{Backend: "kubelock", Prefix: o.Prefix, Skew: o.Skew, Retention: o.Retention,

@@ -29,7 +29,7 @@ func ParseURL(rawURL string) (Options, error) {
 	const form = "the URL must have the form kubernetes://NAMESPACE?prefix=app-&skew=5s&retention=15m"
 	u, err := url.Parse(rawURL)
 	if err != nil || u.Scheme != "kubernetes" || u.Opaque != "" || u.User != nil || u.Fragment != "" ||
-		u.Path != "" && u.Path != "/" || u.Host != "" && !dnsLabel.MatchString(u.Host) {
+		u.Path != "" && u.Path != "/" || u.Host != "" && !dnsLabel().MatchString(u.Host) {
 		return Options{}, invalid(form)
 	}
 	query, err := url.ParseQuery(u.RawQuery)

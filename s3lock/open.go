@@ -8,7 +8,6 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -22,6 +21,7 @@ import (
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/drivers/records"
 	"github.com/pawl-lock/pawl/internal/drivers/storeurl"
+	"github.com/pawl-lock/pawl/internal/lazyregexp"
 )
 
 const (
@@ -147,8 +147,8 @@ func (t *target) newClient(cfg aws.Config) (client *s3.Client, closeIdle func(),
 }
 
 var (
-	bucketPattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{1,254}$`)
-	regionPattern = regexp.MustCompile(`^[A-Za-z0-9-]{0,63}$`)
+	bucketPattern = lazyregexp.New(`^[A-Za-z0-9][A-Za-z0-9._-]{1,254}$`)
+	regionPattern = lazyregexp.New(`^[A-Za-z0-9-]{0,63}$`)
 )
 
 // parseURL parses a URL. Its errors do not repeat it.
@@ -160,7 +160,7 @@ func parseURL(raw string, o Options) (*target, error) {
 	switch {
 	case u.Scheme != "s3":
 		return nil, invalid("cannot open a URL of scheme %.30q; write s3://bucket/path", u.Scheme)
-	case len(u.Hosts) != 1 || !bucketPattern.MatchString(u.Hosts[0]):
+	case len(u.Hosts) != 1 || !bucketPattern().MatchString(u.Hosts[0]):
 		return nil, invalid("the URL must begin with the name of a bucket, and the server is a parameter: " +
 			"s3://bucket/path?endpoint=https://host:port")
 	case (u.User == "") != (u.Password == ""):
@@ -178,7 +178,7 @@ func parseURL(raw string, o Options) (*target, error) {
 		e.Hostname() == "" || e.User != nil || e.RawQuery != "") {
 		return nil, invalid("the endpoint must be https://host[:port] or http://host[:port], without credentials")
 	}
-	if !regionPattern.MatchString(t.region) {
+	if !regionPattern().MatchString(t.region) {
 		return nil, invalid("the region must be a name such as eu-west-1")
 	}
 	if t.profile != "" && t.credentials != nil {

@@ -3,7 +3,8 @@ package records
 import (
 	"crypto/sha256"
 	"encoding/hex"
-	"regexp"
+
+	"github.com/pawl-lock/pawl/internal/lazyregexp"
 )
 
 const (
@@ -12,14 +13,14 @@ const (
 )
 
 var (
-	dnsName   = regexp.MustCompile(`^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$`)
-	hashedKey = regexp.MustCompile(`--[0-9a-f]{32}$`)
+	dnsName   = lazyregexp.New(`^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$`)
+	hashedKey = lazyregexp.New(`--[0-9a-f]{32}$`)
 )
 
 // Key returns the key of a name's record, a lowercase DNS name of at most 200 bytes. A name of that form is its own
 // key. Any other becomes "slug--hash". This mapping is part of the stored format.
 func Key(name string) string {
-	if len(name) <= maxPlainKey && dnsName.MatchString(name) && !hashedKey.MatchString(name) {
+	if len(name) <= maxPlainKey && dnsName().MatchString(name) && !hashedKey().MatchString(name) {
 		return name
 	}
 	sum := sha256.Sum256([]byte(name))

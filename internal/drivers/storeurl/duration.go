@@ -3,12 +3,12 @@ package storeurl
 import (
 	"errors"
 	"math"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/pawl-lock/pawl/internal/drivers/textfile"
+	"github.com/pawl-lock/pawl/internal/lazyregexp"
 )
 
 var (
@@ -16,8 +16,8 @@ var (
 	errNegative = errors.New("a duration is not negative")
 	errTooLong  = errors.New("the duration is too long")
 
-	secondsPattern = regexp.MustCompile(`^(\d+\.?\d*|\.\d+)$`)
-	daysPattern    = regexp.MustCompile(`^(\d+\.?\d*|\.\d+)d(\d.*)?$`)
+	secondsPattern = lazyregexp.New(`^(\d+\.?\d*|\.\d+)$`)
+	daysPattern    = lazyregexp.New(`^(\d+\.?\d*|\.\d+)d(\d.*)?$`)
 )
 
 // ParseDuration reads a duration as people write it: a bare number is seconds, as in flock(1) and timeout(1), and the
@@ -28,12 +28,12 @@ func ParseDuration(s string) (time.Duration, error) {
 	if strings.HasPrefix(s, "-") {
 		return 0, errNegative
 	}
-	if secondsPattern.MatchString(s) {
+	if secondsPattern().MatchString(s) {
 		return scale(s, time.Second)
 	}
 
 	var days time.Duration
-	if m := daysPattern.FindStringSubmatch(s); m != nil {
+	if m := daysPattern().FindStringSubmatch(s); m != nil {
 		var err error
 		days, err = scale(m[1], 24*time.Hour)
 		if err != nil || m[2] == "" {

@@ -8,8 +8,9 @@ import (
 	"errors"
 	"net"
 	"net/url"
-	"regexp"
 	"strings"
+
+	"github.com/pawl-lock/pawl/internal/lazyregexp"
 )
 
 // mysqlDSN has the parts of [user[:password]@][network[(address)]]/database[?query], as they are written.
@@ -17,7 +18,7 @@ type mysqlDSN struct{ user, password, network, address, database, query string }
 
 // mysqlPattern matches a DSN, such as app:secret@tcp(db:3306)/shop?tls=true.
 // Without an address, a network must be one that the library knows, or user:password@host/database would match.
-var mysqlPattern = regexp.MustCompile(
+var mysqlPattern = lazyregexp.New(
 	`(?s)^(?:([^:]*)(?::(.*))?@)?(?:([\w-]*)\((.*)\)|(tcp|unix))?/([^/?]*)(\?.*)?$`)
 
 // The groups of mysqlPattern, with their parts of that example.
@@ -33,7 +34,7 @@ const (
 
 // cutMySQL splits s, and reports whether it is a DSN. A path alone, such as /database, is none.
 func cutMySQL(s string) (mysqlDSN, bool) {
-	m := mysqlPattern.FindStringSubmatch(s)
+	m := mysqlPattern().FindStringSubmatch(s)
 	if m == nil {
 		return mysqlDSN{}, false
 	}

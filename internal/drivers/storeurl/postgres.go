@@ -15,9 +15,10 @@ import (
 	"errors"
 	"net"
 	"net/url"
-	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/pawl-lock/pawl/internal/lazyregexp"
 )
 
 var errKeywords = errors.New("this is neither a URL nor libpq's \"host=… dbname=…\"; " +
@@ -46,7 +47,7 @@ func fromKeywords(s string) (converted string, ok bool) {
 
 	u.User, u.Password, u.Path = u.Take("user"), u.Take("password"), "/"+u.Take("dbname")
 	isEscapedSocket := strings.HasPrefix(strings.ToUpper(host), "%2F") // as in a URL; pgx would look it up as a name
-	if isEscapedSocket || host != "" && !parameterHostPattern.MatchString(host) {
+	if isEscapedSocket || host != "" && !parameterHostPattern().MatchString(host) {
 		u.Params.Del("host")
 		u.Hosts = []string{strings.TrimSuffix(net.JoinHostPort(host, u.Take("port")), ":")}
 	}
@@ -54,7 +55,7 @@ func fromKeywords(s string) (converted string, ok bool) {
 }
 
 // parameterHostPattern matches a host that stays a parameter: a socket, a list, or an address with an unescaped zone.
-var parameterHostPattern = regexp.MustCompile(`[/\\,@]|%([^2]|2[^5]|2$)`)
+var parameterHostPattern = lazyregexp.New(`[/\\,@]|%([^2]|2[^5]|2$)`)
 
 // selectsPostgres reports whether settings have a keyword of a connection, unlike a line such as DSN=… of an env file.
 func selectsPostgres(settings url.Values) bool {
@@ -79,7 +80,7 @@ func anyHasStrayPassword(settings url.Values) bool {
 }
 
 // strayPasswordPattern matches a password after any separator, but not a setting such as "-c app.password=…" in options.
-var strayPasswordPattern = regexp.MustCompile(`(?i)(^|[^\w.-])(ssl)?password=`)
+var strayPasswordPattern = lazyregexp.New(`(?i)(^|[^\w.-])(ssl)?password=`)
 
 // hasStrayPassword reports whether the value of a setting that is not a password contains one.
 func hasStrayPassword(keyword, value string) bool {
@@ -89,7 +90,7 @@ func hasStrayPassword(keyword, value string) bool {
 	case "host", "port", "user", "dbname", "database":
 		return strings.Contains(strings.ToLower(value), "password=")
 	default:
-		return strayPasswordPattern.MatchString(value)
+		return strayPasswordPattern().MatchString(value)
 	}
 }
 
@@ -98,31 +99,31 @@ const whitespace = " \t\n\r\v\f"
 var (
 	// keywordPattern matches "keyword =" and captures the keyword. That is one of libpq, or the name of any setting of
 	// the server, such as TimeZone or app.tenant.
-	keywordPattern = regexp.MustCompile(`^([\pL_][\pL\w$.]*)[\s\v]*=`)
+	keywordPattern = lazyregexp.New(`^([\pL_][\pL\w$.]*)[\s\v]*=`)
 
 	// quotedValuePattern matches a value in single quotes, and captures what is between them.
-	quotedValuePattern = regexp.MustCompile(`(?s)^'((?:[^'\\]|\\.)*)'`)
+	quotedValuePattern = lazyregexp.New(`(?s)^'((?:[^'\\]|\\.)*)'`)
 
 	// unquotedValuePattern captures a value up to the first whitespace that no backslash escapes.
-	unquotedValuePattern = regexp.MustCompile(`(?s)^((?:[^\s\v\\]|\\.)*)(?:[\s\v]|$)`)
+	unquotedValuePattern = lazyregexp.New(`(?s)^((?:[^\s\v\\]|\\.)*)(?:[\s\v]|$)`)
 
 	// escapePattern matches a backslash in a value, and captures the character that it escapes.
-	escapePattern = regexp.MustCompile(`(?s)\\(.)`)
+	escapePattern = lazyregexp.New(`(?s)\\(.)`)
 
 	// quotedSettingPattern matches what follows an empty value in "password= dbname='shop'". libpq takes it for the
 	// password, but pawl selects that database, and another reading would select other locks.
-	quotedSettingPattern = regexp.MustCompile(`^\s+[a-z_]+='`)
+	quotedSettingPattern = lazyregexp.New(`^\s+[a-z_]+='`)
 )
 
 // cutSetting returns the first keyword of s, its value, and the settings that follow.
 func cutSetting(s string) (keyword, value, rest string, ok bool) {
-	m := keywordPattern.FindStringSubmatch(s)
+	m := keywordPattern().FindStringSubmatch(s)
 	if m == nil {
 		return "", "", "", false
 	}
 	keyword, s = m[1], s[len(m[0]):]
 
-	isEmpty := quotedSettingPattern.MatchString(s)
+	isEmpty := quotedSettingPattern().MatchString(s)
 	s = strings.TrimLeft(s, whitespace)
 	if isEmpty {
 		return keyword, "", s, true
@@ -132,11 +133,11 @@ func cutSetting(s string) (keyword, value, rest string, ok bool) {
 	if strings.HasPrefix(s, "'") {
 		valuePattern = quotedValuePattern
 	}
-	m = valuePattern.FindStringSubmatch(s)
+	m = valuePattern().FindStringSubmatch(s)
 	if m == nil {
 		return "", "", "", false
 	}
-	value = escapePattern.ReplaceAllString(m[1], "$1")
+	value = escapePattern().ReplaceAllString(m[1], "$1")
 	rest = strings.TrimLeft(s[len(m[0]):], whitespace)
 	return keyword, value, rest, true
 }
@@ -148,7 +149,7 @@ func escapePostgres(s string) string {
 	location, query, _ := strings.Cut(s, "?")
 
 	var parameters []string
-	if m := singleHostPattern.FindStringSubmatch(location); m != nil {
+	if m := singleHostPattern().FindStringSubmatch(location); m != nil {
 		switch host, port, path := m[1], m[2], m[3]; {
 		case port == "":
 			location = host + path
@@ -173,16 +174,16 @@ func escapePostgres(s string) string {
 
 var (
 	// loginPattern matches a login. It ends at the first @, as in libpq, unless more follow before a / ? or #.
-	loginPattern = regexp.MustCompile(`^([^/@]*(?:@[^/?#]*)?)@`)
+	loginPattern = lazyregexp.New(`^([^/@]*(?:@[^/?#]*)?)@`)
 	loginEscaper = strings.NewReplacer("@", "%40", "?", "%3F", "#", "%23")
 
 	// singleHostPattern matches host:port/path, where the host or the port may be empty.
-	singleHostPattern = regexp.MustCompile(`^([^:/,]*|\[[^/,]*\]):(\d*)(/[^@]*)?$`)
+	singleHostPattern = lazyregexp.New(`^([^:/,]*|\[[^/,]*\]):(\d*)(/[^@]*)?$`)
 )
 
 // cutLogin returns the escaped login at the start of s with its @, or "", and the rest of s.
 func cutLogin(s string) (login, rest string) {
-	m := loginPattern.FindStringSubmatch(s)
+	m := loginPattern().FindStringSubmatch(s)
 	if m == nil {
 		return "", s
 	}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -14,6 +13,7 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/drivers/storeurl"
 	"github.com/pawl-lock/pawl/internal/drivers/textfile"
+	"github.com/pawl-lock/pawl/internal/lazyregexp"
 )
 
 // openError names the backend in front of an error, and likely causes after it.
@@ -55,24 +55,24 @@ func (e *openError) Error() string {
 
 func (e *openError) Unwrap() error { return e.err }
 
-var assignmentPattern = regexp.MustCompile(`^(export +)?\w*(PASSWORD|password)\w*=`)
+var assignmentPattern = lazyregexp.New(`^(export +)?\w*(PASSWORD|password)\w*=`)
 
 // passwordHints describes what may not belong to a rejected password. It is sent as it is, because it may be right.
 func passwordHints(password string) []string {
 	if stray := textfile.Stray(password); stray != "" {
 		return []string{"the password " + stray + ", and is sent that way"}
 	}
-	if assignmentPattern.MatchString(password) {
+	if assignmentPattern().MatchString(password) {
 		return []string{"the password looks like NAME=VALUE, and is sent whole"}
 	}
 	return nil
 }
 
 // variablePatterns match the environment variables that the client library of a backend reads.
-var variablePatterns = map[string]*regexp.Regexp{
-	"postgres":   regexp.MustCompile(`^PG[A-Z]+$`),
-	"s3":         regexp.MustCompile(`^AWS_\w+$`),
-	"kubernetes": regexp.MustCompile(`^KUBERNETES_SERVICE_(HOST|PORT)$`),
+var variablePatterns = map[string]lazyregexp.Regexp{
+	"postgres":   lazyregexp.New(`^PG[A-Z]+$`),
+	"s3":         lazyregexp.New(`^AWS_\w+$`),
+	"kubernetes": lazyregexp.New(`^KUBERNETES_SERVICE_(HOST|PORT)$`),
 }
 
 // variableHints names the variables of a backend whose values have quotes or whitespace around them.
@@ -80,7 +80,7 @@ func variableHints(kind string) (hints []string) {
 	pattern := variablePatterns[kind]
 	for _, variable := range os.Environ() {
 		name, value, _ := strings.Cut(variable, "=")
-		isRead := pattern != nil && pattern.MatchString(name) || name == "SSL_CERT_FILE" && usesNetwork(kind)
+		isRead := pattern != nil && pattern().MatchString(name) || name == "SSL_CERT_FILE" && usesNetwork(kind)
 		if stray := textfile.Stray(value); isRead && stray != "" {
 			hints = append(hints, "the value of "+name+" "+stray)
 		}

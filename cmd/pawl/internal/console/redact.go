@@ -3,11 +3,12 @@ package console
 import (
 	"cmp"
 	"encoding/json"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
+
+	"github.com/pawl-lock/pawl/internal/lazyregexp"
 )
 
 // mask replaces a password.
@@ -15,26 +16,26 @@ const mask = "***"
 
 // typedPasswords match a password inside one argument or variable. The groups are the text just before the password,
 // the password, and the text just after it.
-var typedPasswords = []*regexp.Regexp{
+var typedPasswords = []lazyregexp.Regexp{
 	// A URL, whose password may be unescaped. It must be first.
-	regexp.MustCompile(`(?s)://[^:/]*(:)(.+)(@)`),
+	lazyregexp.New(`(?s)://[^:/]*(:)(.+)(@)`),
 	// A Go MySQL DSN.
-	regexp.MustCompile(`(?s)^[^:]*(:)(.+)(@)(?:\w*\(.*\))?/[^@]*$`),
+	lazyregexp.New(`(?s)^[^:]*(:)(.+)(@)(?:\w*\(.*\))?/[^@]*$`),
 	// A URL without its scheme.
-	regexp.MustCompile(`(?s)^[^:]*(:)(.+)(@)[^@]*:(?:6379|26379|5432|3306|2379|2181)\b`),
+	lazyregexp.New(`(?s)^[^:]*(:)(.+)(@)[^@]*:(?:6379|26379|5432|3306|2379|2181)\b`),
 	// A parameter or a variable.
-	regexp.MustCompile(`(?i)(?:^|[\s?&;"'=_-]|pg|ssl)((?:password|passwd|pwd|cli_auth)\s*=\s*)` +
+	lazyregexp.New(`(?i)(?:^|[\s?&;"'=_-]|pg|ssl)((?:password|passwd|pwd|cli_auth)\s*=\s*)` +
 		`('(?:[^'\\]|\\.)*'|"[^"]*"|[^\s&]+)()`),
 	// The command lines of redis-cli and mysql.
-	regexp.MustCompile(`-cli\s(?:.*\s)?((?:-a|--pass)\s+)('[^']*'|"[^"]*"|\S+)()`),
-	regexp.MustCompile(`(?:mysql|mariadb)\s(?:.*\s)?(-p)('[^']*'|"[^"]*"|\S+)()`),
+	lazyregexp.New(`-cli\s(?:.*\s)?((?:-a|--pass)\s+)('[^']*'|"[^"]*"|\S+)()`),
+	lazyregexp.New(`(?:mysql|mariadb)\s(?:.*\s)?(-p)('[^']*'|"[^"]*"|\S+)()`),
 }
 
 var (
 	// urlPassword matches the password of a well-formed URL in any text, JSON included.
-	urlPassword = regexp.MustCompile(`(://[^\s"\\/:@]*:)((?:[^\s"\\/]|\\u)+)@`)
+	urlPassword = lazyregexp.New(`(://[^\s"\\/:@]*:)((?:[^\s"\\/]|\\u)+)@`)
 	// portAndPath matches a web address whose path, not its authority, contains the @.
-	portAndPath = regexp.MustCompile(`(?i)^https?://[^/@]*:[0-9]+/`)
+	portAndPath = lazyregexp.New(`(?i)^https?://[^/@]*:[0-9]+/`)
 )
 
 // Redactor removes passwords from text. It replaces a password only together with its delimiters: replacing a password
@@ -84,7 +85,7 @@ func (r *Redactor) Allow(name string) {
 		clear(partsOfNames.has)
 	}
 	for _, encode := range encodings {
-		for _, match := range urlPassword.FindAllString(encode(name), -1) {
+		for _, match := range urlPassword().FindAllString(encode(name), -1) {
 			partsOfNames.has[match] = true
 		}
 	}
@@ -132,8 +133,8 @@ type span struct{ before, start, end, after int }
 func findPasswords(input string) (merged []span) {
 	var all []span
 	for i, pattern := range typedPasswords {
-		for _, m := range pattern.FindAllStringSubmatchIndex(input, -1) {
-			isPort := i == 0 && portAndPath.MatchString(input)
+		for _, m := range pattern().FindAllStringSubmatchIndex(input, -1) {
+			isPort := i == 0 && portAndPath().MatchString(input)
 			isScheme := i > 0 && strings.HasPrefix(input[m[2]:], "://")
 			if !isPort && !isScheme {
 				all = append(all, span{m[2], m[4], m[5], m[7]})
@@ -169,8 +170,8 @@ func (r *Redactor) Redact(text string) string {
 	if r != nil {
 		text = r.maskTyped(text)
 	}
-	return urlPassword.ReplaceAllStringFunc(text, func(match string) string {
-		m := urlPassword.FindStringSubmatch(match)
+	return urlPassword().ReplaceAllStringFunc(text, func(match string) string {
+		m := urlPassword().FindStringSubmatch(match)
 		isPlaceholder := m[2] == "password" // in help texts
 		if isPlaceholder || isPartOfName(match) {
 			return match
@@ -179,12 +180,12 @@ func (r *Redactor) Redact(text string) string {
 	})
 }
 
-var loginPattern = regexp.MustCompile(`:[^\s"]+@`)
+var loginPattern = lazyregexp.New(`:[^\s"]+@`)
 
 // RedactLogins also masks user:password@host without a scheme. Lock names can look like that, so it is only for
 // messages about arguments that were not understood.
 func RedactLogins(text string) string {
-	return loginPattern.ReplaceAllStringFunc(text, func(match string) string {
+	return loginPattern().ReplaceAllStringFunc(text, func(match string) string {
 		if strings.HasPrefix(match, "://") {
 			return match
 		}

@@ -3,9 +3,10 @@
 // Package watchdog is the process that kills the command of pawl run when its supervisor dies or misses a deadline.
 //
 // Package process starts the watchdog and the launcher from the pawl executable. Both do their work in an init
-// function. Go initializes a package as soon as its imports are initialized, so one with few imports runs before the
-// backends' client libraries: these processes start in 2 ms, while main is reached after 10 ms. They must therefore
-// import only small packages of the standard library, and not package strings, which is initialized late.
+// function. By the language specification, the next package to be initialized is the first, by import path, whose imports
+// are initialized. So one with few imports runs before the backends' client libraries, after a tenth of the program's
+// initializers. These two must therefore import only small packages of the standard library, and not package strings,
+// which is initialized late. TestWatchdogAndLauncherRunFewInitializers counts them.
 package watchdog
 
 import (
