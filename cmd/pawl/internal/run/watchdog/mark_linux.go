@@ -68,14 +68,14 @@ func (m Mark) isIn(env []string) bool {
 }
 
 // HasChildOf reports whether a child of the given process can be in one of the run's groups. It is faster than Groups,
-// which may wait for an exec.
+// which reads all processes and may wait for an exec. The parent must not reap a child meanwhile.
 func (m Mark) HasChildOf(parent int) bool {
 	isChild := func(pid int) bool {
 		_, session := m.placeOf(pid)
 		return session != NoSession && ParentOf(pid) == parent
 	}
 	for range minScans {
-		if slices.ContainsFunc(processes(), isChild) {
+		if slices.ContainsFunc(possibleChildren("/proc/"+strconv.Itoa(parent)), isChild) {
 			return true
 		}
 	}
@@ -114,15 +114,16 @@ func environment(pid int) ([]string, error) {
 			return nil, err
 		}
 		if n < size {
-			return splitAtNUL(b[:n]), nil
+			return splitAt(b[:n], 0), nil
 		}
 	}
 }
 
-func splitAtNUL(b []byte) (entries []string) {
+// splitAt returns the entries of a list in which each one ends with the terminator.
+func splitAt(b []byte, terminator byte) (entries []string) {
 	start := 0
 	for i, c := range b {
-		if c == 0 {
+		if c == terminator {
 			entries = append(entries, string(b[start:i]))
 			start = i + 1
 		}

@@ -4,6 +4,8 @@ import (
 	"crypto/rand"
 	"os"
 	"os/exec"
+	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"syscall"
@@ -74,5 +76,59 @@ func TestSessionIsKeptOnlyWhileItIsOccupied(t *testing.T) {
 	}
 	if got := Occupied(sessions, anyParent); got != nil {
 		t.Errorf("a zombie keeps the sessions %v", got)
+	}
+}
+
+func TestChildOfAnyThreadIsFound(t *testing.T) {
+	// The kernel lists a child under the thread that has started it. Both threads are locked, so one is not the first.
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	check := func(t *testing.T) {
+		pid, mark := startInGroup(t, "exec sleep 600")
+		if !mark.HasChildOf(os.Getpid()) {
+			t.Error("the child is not found")
+		}
+
+		syscall.Kill(pid, syscall.SIGKILL)
+		if err := unix.Waitid(unix.P_PID, pid, nil, unix.WEXITED|unix.WNOWAIT, nil); err != nil {
+			t.Fatal(err)
+		}
+		if !mark.HasChildOf(os.Getpid()) {
+			t.Error("the zombie is not found, whose children may be on their way to this process")
+		}
+	}
+
+	t.Run("another thread", func(t *testing.T) {
+		runtime.LockOSThread()
+		defer runtime.UnlockOSThread()
+		check(t)
+	})
+	check(t)
+}
+
+// A scan allocates the name of each entry of /proc, which has over 50 besides the processes.
+func TestSearchForAChildDoesNotReadAllProcesses(t *testing.T) {
+	childless, mark := startInGroup(t, "exec sleep 600")
+
+	allocations := testing.AllocsPerRun(5, func() {
+		if mark.HasChildOf(childless) {
+			t.Error("found a child")
+		}
+	})
+	if allocations > 70 {
+		t.Errorf("%v allocations, want at most 70: does the kernel have CONFIG_PROC_CHILDREN?", allocations)
+	}
+}
+
+func TestEveryProcessIsAPossibleChildIfTheKernelListsNone(t *testing.T) {
+	withoutLists := t.TempDir()
+	if err := os.MkdirAll(filepath.Join(withoutLists, "task", "7"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+
+	for name, dir := range map[string]string{"no lists": withoutLists, "no threads": t.TempDir()} {
+		if got := possibleChildren(dir); !slices.Contains(got, os.Getpid()) {
+			t.Errorf("%s: got %v, want all processes", name, got)
+		}
 	}
 }

@@ -21,8 +21,11 @@ func Now() int64 {
 func setName(s string) { os.WriteFile("/proc/self/comm", []byte(s), 0) }
 
 // processes returns the IDs of all processes, or nil if /proc cannot be read.
-func processes() (pids []int) {
-	dir, err := os.Open("/proc")
+func processes() []int { return idsIn("/proc") }
+
+// idsIn returns the numbers among the names in a directory, or nil if it cannot be read.
+func idsIn(path string) []int {
+	dir, err := os.Open(path)
 	if err != nil {
 		return nil
 	}
@@ -31,11 +34,34 @@ func processes() (pids []int) {
 	if err != nil {
 		return nil
 	}
+	return numbers(names)
+}
 
-	for _, name := range names {
-		if pid, err := strconv.Atoi(name); err == nil {
-			pids = append(pids, pid)
+// numbers returns those of the words that are numbers.
+func numbers(words []string) (ids []int) {
+	for _, word := range words {
+		if id, err := strconv.Atoi(word); err == nil {
+			ids = append(ids, id)
 		}
+	}
+	return ids
+}
+
+// possibleChildren returns the children of the process whose directory in /proc is dir, zombies included. The kernel
+// lists them by thread, and may omit one while another is being reaped. If it has no such lists, or a thread ends
+// meanwhile, the result is all processes.
+func possibleChildren(dir string) (pids []int) {
+	threads := idsIn(dir + "/task")
+	if len(threads) == 0 {
+		return processes()
+	}
+
+	for _, thread := range threads {
+		list, err := os.ReadFile(dir + "/task/" + strconv.Itoa(thread) + "/children")
+		if err != nil {
+			return processes()
+		}
+		pids = append(pids, numbers(splitAt(list, ' '))...)
 	}
 	return pids
 }
