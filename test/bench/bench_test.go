@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pawl-lock/pawl/cmd/pawl/benchmarks/internal/relay"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/bench"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
@@ -17,8 +18,9 @@ import (
 // brokenClient passes the connection check and then fails.
 const brokenClient = "broken"
 
-// TestMain lets the test binary run as a worker process.
+// TestMain lets the test binary run as a worker process or a relay.
 func TestMain(m *testing.M) {
+	relay.ServeIfChild()
 	openers[brokenClient] = func(ctx context.Context, url string, c bench.Case) (*bench.Session, error) {
 		if c.Name == "reach" {
 			return openPolling(ctx, url, c)

@@ -25,8 +25,8 @@ import (
 // This file measures what it costs on Redis to wait until a replica has confirmed each acquisition.
 
 const (
-	confirmedDelay  = 500 * time.Microsecond // of each relay, in each direction
-	confirmedLength = time.Second            // of a round
+	confirmedDelay  = time.Millisecond // of each relay, in each direction
+	confirmedLength = time.Second      // of a round
 	setNX           = "`SET NX` and `DEL`"
 )
 
@@ -88,11 +88,7 @@ func confirmedCases() (all []confirmedCase) {
 // startReplicated starts a primary whose replicas are each behind a relay, and returns the address of one for clients.
 func startReplicated(s *testkit.Standalone) string {
 	primary := redistest.Start(s, "--repl-diskless-sync-delay", "0")
-	relay := func() string {
-		p := testkit.StartProxy(s, primary.Addr)
-		p.Delay(confirmedDelay)
-		return p.Addr
-	}
+	relay := func() string { return startRelay(s, primary.Addr, confirmedDelay).Addr }
 	for range redisadvice.Replicas {
 		host, port, _ := net.SplitHostPort(relay())
 		redistest.Start(s, "--replicaof", host, port)

@@ -62,7 +62,9 @@ func (r *report) measureDistantOn(ctx context.Context, kind string, clients []st
 	}
 	b := started[0]
 	for _, roundTrip := range distantRoundTrips {
-		b.relays[0].Delay(roundTrip / 2)
+		if err := b.setDelay(roundTrip/2, roundTrip/2); err != nil {
+			return err
+		}
 		g := distantGroup{b, roundTrip, map[string]figures{}}
 		rounds := map[string][]figures{}
 		for _, client := range slices.Repeat(clients, r.rounds) {

@@ -8,14 +8,14 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pawl-lock/pawl/internal/tests/testkit"
+	"github.com/pawl-lock/pawl/cmd/pawl/benchmarks/internal/relay"
 )
 
 // An echo is a connection to an echo server behind a delaying relay. A round trip to it is the work under a lock, and
 // the unit of time: a busy machine slows it down as it does the requests of the lock.
 type echo struct {
 	listener net.Listener
-	relay    *testkit.Proxy
+	relay    *relay.Relay
 	conn     net.Conn
 	running  sync.WaitGroup
 
@@ -29,17 +29,16 @@ func startEcho(delay time.Duration) (*echo, error) {
 	if err != nil {
 		return nil, err
 	}
-	relay, err := testkit.NewProxy(listener.Addr().String())
+	r, err := relay.Start(listener.Addr().String(), delay)
 	if err != nil {
 		return nil, errors.Join(err, listener.Close())
 	}
-	relay.Delay(delay)
-	conn, err := net.Dial("tcp", relay.Addr)
+	conn, err := net.Dial("tcp", r.Addr)
 	if err != nil {
-		relay.Close()
+		r.Close()
 		return nil, errors.Join(err, listener.Close())
 	}
-	e := &echo{listener: listener, relay: relay, conn: conn}
+	e := &echo{listener: listener, relay: r, conn: conn}
 	e.running.Go(e.serve)
 	e.running.Go(e.receive)
 	return e, nil

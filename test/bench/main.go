@@ -37,6 +37,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/pawl-lock/pawl/cmd/pawl/benchmarks/internal/relay"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/bench"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
@@ -55,6 +56,8 @@ type options struct {
 }
 
 func main() {
+	relay.ServeIfChild()
+
 	var o options
 	flag.IntVar(&o.rounds, "rounds", 3, "rounds of each client")
 	flag.DurationVar(&o.length, "for", 1200*time.Millisecond, "duration of a round")

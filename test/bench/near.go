@@ -14,8 +14,7 @@ import (
 // This file measures what a service meets whose backend is in the same data center.
 
 const (
-	// nearDelay is added to each request. It is not split between the directions, because the timers of an idle Go
-	// process take at least a millisecond.
+	// nearDelay is added to each request. It is not split between the directions, so that the relay wakes up less often.
 	nearDelay = time.Millisecond
 
 	nearWork      = 10 * time.Millisecond
@@ -76,8 +75,8 @@ func measureNearGroup(ctx context.Context, kind string, clients []string, rounds
 		return nearGroup{}, err
 	}
 	b := started[0]
-	for _, relay := range b.relays {
-		relay.DelayIn(testkit.Down, 0)
+	if err := b.setDelay(nearDelay, 0); err != nil {
+		return nearGroup{}, err
 	}
 	b.awaitReady(ctx, say)
 	found, err := interleave(clients, rounds, func(client string) (nearResult, error) {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -68,24 +69,22 @@ func (n *network) rows(clients, cases []string) []*row {
 	return rows
 }
 
-// measure fills in the rows. They mostly sleep, so several run at once.
+// measure fills in the rows. It measures one at a time, since the processor time of one would lengthen another's
+// round trips.
 func (n *network) measure(ctx context.Context, rows []*row) error {
-	slots := make(chan struct{}, 5)
-	return inParallel(len(rows), func(i int) error {
-		r := rows[i]
+	var errs []error
+	for _, r := range rows {
 		r.backend.awaitReady(ctx, n.say)
-		slots <- struct{}{}
-		defer func() { <-slots }()
 		if r.client == transactionClient {
 			r.found, r.err = measureTransactions(ctx, r.backend, n.rtt, r.cases)
 		} else {
 			r.found, r.err = meter{openers[r.client], r.backend.urlFor(r.client), n.rtt}.measure(ctx, r.cases)
 		}
 		if r.err != nil {
-			return fmt.Errorf("%s, %s: %w", r.backend.kind, r.client, r.err)
+			errs = append(errs, fmt.Errorf("%s, %s: %w", r.backend.kind, r.client, r.err))
 		}
-		return nil
-	})
+	}
+	return cmp.Or(ctx.Err(), errors.Join(errs...))
 }
 
 // cell formats one figure of the row.
@@ -147,11 +146,12 @@ func (o *options) printRoundTrips(ctx context.Context, w io.Writer, say func(str
 }
 
 // setDelay changes the one-way delay of all relays. No measurement may be running.
-func (n *network) setDelay(d time.Duration) {
+func (n *network) setDelay(d time.Duration) error {
 	n.rtt = 2 * d
 	for _, b := range n.backends {
-		for _, relay := range b.relays {
-			relay.Delay(d)
+		if err := b.setDelay(d, d); err != nil {
+			return err
 		}
 	}
+	return nil
 }

@@ -64,15 +64,18 @@ func checkNetwork(ctx context.Context, w io.Writer, kinds []string, say func(str
 }
 
 // checkRoundTrips measures pawl and fails if a median misses its target.
-func (n *network) checkRoundTrips(ctx context.Context, w io.Writer) error {
-	n.setDelay(checkDelay)
-	defer n.setDelay(defaultDelay)
+func (n *network) checkRoundTrips(ctx context.Context, w io.Writer) (err error) {
+	if err := n.setDelay(checkDelay); err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, n.setDelay(defaultDelay)) }()
+
 	rows := slices.DeleteFunc(n.rows(nil, nil), func(r *row) bool { return !r.hasTargets() })
 	var found []*figures
 	for _, r := range rows {
 		found = append(found, &r.found)
 	}
-	err := measureMedians(found, func() error {
+	err = measureMedians(found, func() error {
 		n.say("measuring round trips")
 		return n.measure(ctx, rows)
 	})

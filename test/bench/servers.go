@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pawl-lock/pawl/cmd/pawl/benchmarks/internal/relay"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/bench"
 	"github.com/pawl-lock/pawl/etcdlock/etcdtest"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
@@ -24,7 +25,7 @@ type backend struct {
 	url         string   // as pawl opens it
 	directURL   string   // the same without relays
 	hosts       []string // the address of each server, or of its relay
-	relays      []*testkit.Proxy
+	relays      []*relay.Relay
 	version     string
 	readyAt     time.Time // Redlock grants nothing before
 
@@ -146,14 +147,33 @@ func launch(s *testkit.Standalone, kinds []string, set setup, say func(string)) 
 func (b *backend) addRelays(s *testkit.Standalone, delay time.Duration) {
 	var replacements []string
 	for i, host := range b.hosts {
-		relay := testkit.StartProxy(s, host)
-		relay.Delay(delay)
-		b.relays = append(b.relays, relay)
-		b.hosts[i] = relay.Addr
-		replacements = append(replacements, host, relay.Addr)
+		r := startRelay(s, host, delay)
+		b.relays = append(b.relays, r)
+		b.hosts[i] = r.Addr
+		replacements = append(replacements, host, r.Addr)
 	}
 	r := strings.NewReplacer(replacements...)
 	b.url, b.dsn = r.Replace(b.url), r.Replace(b.dsn)
+}
+
+// startRelay starts a relay with that one-way delay. It ends with s.
+func startRelay(s *testkit.Standalone, target string, delay time.Duration) *relay.Relay {
+	r, err := relay.Start(target, delay)
+	if err != nil {
+		s.Fatal(err)
+	}
+	s.Cleanup(r.Close)
+	return r
+}
+
+// setDelay changes the delays of the backend's relays.
+func (b *backend) setDelay(request, response time.Duration) error {
+	for _, r := range b.relays {
+		if err := r.SetDelay(request, response); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // awaitReady waits until the backend grants locks, or ctx ends.

@@ -16,7 +16,7 @@ import (
 // This file measures the lock types other than Mutex: each of the typeLoads with each of the typeColumns, one at a time.
 
 const (
-	typesDelay = 500 * time.Microsecond // in each direction; the relay's timers take longer
+	typesDelay = time.Millisecond // in each direction
 
 	warmupDivisor = 4  // a warm-up has this part of its load
 	quickDivisor  = 16 // and so has a load with -quick
