@@ -28,7 +28,7 @@ var openers = map[string]bench.Opener{
 	rawSocket:                openRaw,
 	"concurrency.Mutex":      openConcurrency,
 	"go-zookeeper Lock":      openZooLock,
-	tableLock:                openTable,
+	tableLock:                sqlTable{connections: 64}.open,
 	"GET_LOCK":               openGetLock,
 	"pg_advisory_lock":       openAdvisory,
 	floorLock:                openFloor,

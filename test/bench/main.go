@@ -5,6 +5,8 @@
 //	go run . -case uncontended-16 -far 500us  with a round-trip time of 1 ms
 //	go run . -round-trips -backend redis      round trips, through a relay that delays all traffic
 //	go run . -counts                          requests, round trips and load on every backend; fails on a miss
+//	go run . -free - -backend postgres        a free lock with a new name; a path rewrites that section
+//	go run . -free - -backend mariadb -client pawl,table -case new,reused,mixed,relay,16 -pool 7
 //	go run . -near - -backend redis           a round trip of 1 ms and 10 ms of work; a path rewrites that section
 //	go run . -distant -                       a distant process beside a near loop on SQL; a path rewrites that section
 //	go run . -load - -backend redis           overload and the use of a contended lock, through the relay
@@ -15,7 +17,7 @@
 //	go run . -confirmed -                     Redis locks that a replica confirms; a path rewrites that section
 //	go run . -types - -case permits-free      semaphores, read-write locks and fair locks; needs Maven and a JDK
 //	go run . -types ../../docs/benchmarks.md  rewrites that section of that page, in about 15 minutes
-//	go run . -peers ../../docs/benchmarks.md  writes that page, in about 65 minutes
+//	go run . -peers ../../docs/benchmarks.md  writes that page, in about 70 minutes
 //
 // Each loopback round runs in new processes, and the rounds of all clients are interleaved, so that a busy moment of
 // the machine affects all of them. Requests are read from the server's own counters. To profile:
@@ -53,18 +55,22 @@ type options struct {
 	trouble, distant          string
 	confirmed, types          string
 	counts, quick, roundTrips bool
+
+	free         string
+	freeSettings freeSettings
 }
 
 func main() {
 	relay.ServeIfChild()
 
-	var o options
+	o := options{freeSettings: defaultFreeSettings}
 	flag.IntVar(&o.rounds, "rounds", 3, "rounds of each client")
-	flag.DurationVar(&o.length, "for", 1200*time.Millisecond, "duration of a round")
+	flag.DurationVar(&o.length, "for", 1200*time.Millisecond, "duration of a round; with -free, 500ms by default")
 	flag.StringVar(&o.cases, "case", "",
-		"comma-separated cases, or all (default hot-1,held; with -round-trips, -load, -fleet and -types all)")
+		"comma-separated cases, or all (default hot-1,held; with -round-trips, -load, -fleet and -types all);\n"+
+			"with -free: names (new, own, reused, mixed), links (loopback, relay) and callers (1, 16, 256)")
 	flag.StringVar(&o.backends, "backend", "",
-		"comma-separated backends, or all (default redis; with -round-trips, -counts, -near, -distant, -load, -fleet, -trouble, -types and -peers all)")
+		"comma-separated backends, or all (default redis; with -round-trips, -counts, -free, -near, -distant, -load, -fleet, -trouble, -types and -peers all)")
 	flag.StringVar(&o.clients, "client", "", `comma-separated clients; "table" for "table, every 10 ms" (default all)`)
 	flag.BoolVar(&o.roundTrips, "round-trips", false, "count round trips through a relay that delays all traffic")
 	flag.DurationVar(&o.delay, "delay", defaultDelay,
@@ -73,6 +79,9 @@ func main() {
 	flag.StringVar(&o.profile, "profile", "", "write CPU, allocation, block and mutex profiles to this directory")
 	flag.StringVar(&o.json, "json", "", "write the results of the loopback cases to this file as JSON")
 	flag.StringVar(&o.peers, "peers", "", "measure everything and write the page to this file; - prints it")
+	flag.StringVar(&o.free, "free", "", "measure a lock that nobody holds, and replace that section in this page; - prints it")
+	flag.IntVar(&o.freeSettings.connections, "pool", o.freeSettings.connections,
+		"with -free: the connections of pawl and of the table on SQL; pawl has 5 on a default PostgreSQL, and 7 on MySQL")
 	flag.StringVar(&o.near, "near", "",
 		"measure a backend at a round trip of 1 ms, and replace that section in this page; - prints it")
 	flag.StringVar(&o.distant, "distant", "",
@@ -92,6 +101,11 @@ func main() {
 	flag.BoolVar(&o.quick, "quick", false, "with -peers: one round only; with -types: very short loads, to check the set-up")
 	worker := flag.Bool(workerFlag, false, "run as a worker process (internal)")
 	flag.Parse()
+	flag.Visit(func(f *flag.Flag) {
+		if f.Name == "for" {
+			o.freeSettings.turn = o.length
+		}
+	})
 
 	if *worker {
 		bench.Worker(os.Stdin, os.Stdout, withWork(openers))
@@ -113,12 +127,12 @@ func main() {
 }
 
 func (o *options) validate(args []string) error {
-	if len(args) > 0 || o.rounds < 1 || o.length <= 0 || o.delay <= 0 {
+	if len(args) > 0 || o.rounds < 1 || o.length <= 0 || o.delay <= 0 || o.freeSettings.connections < 1 {
 		return errors.New("all numbers must be positive, and there are no arguments")
 	}
 
-	parts := map[string]string{"near": o.near, "distant": o.distant, "load": o.load, "fleet": o.fleet, "trouble": o.trouble,
-		"confirmed": o.confirmed, "types": o.types}
+	parts := map[string]string{"free": o.free, "near": o.near, "distant": o.distant, "load": o.load, "fleet": o.fleet,
+		"trouble": o.trouble, "confirmed": o.confirmed, "types": o.types}
 	for name, path := range parts {
 		if path != "" && path != "-" && o.backends+o.clients+o.cases != "" {
 			return fmt.Errorf("-backend, -client and -case would leave rows out of the page: use them with -%s -", name)
@@ -198,6 +212,8 @@ func (o *options) run(ctx context.Context) error {
 		results, err = checkCounts(ctx, p, o.kinds("all"), say)
 		err = errors.Join(err, checkNetwork(ctx, os.Stdout, o.loadKinds(), say))
 		err = errors.Join(err, checkFleets(ctx, os.Stdout, o.kinds("all"), say))
+	case o.free != "":
+		results, err = o.write(ctx, freePart, o.free, p)
 	case o.near != "":
 		results, err = o.write(ctx, nearPart, o.near, p)
 	case o.distant != "":

@@ -11,7 +11,7 @@ import (
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
-// This file measures what a service meets whose backend is in the same data center.
+// This file measures a contended lock whose backend is in the same data center.
 
 const (
 	// nearDelay is added to each request. It is not split between the directions, so that the relay wakes up less often.
@@ -20,7 +20,6 @@ const (
 	nearWork      = 10 * time.Millisecond
 	nearProcesses = 4
 	nearLength    = 5 * time.Second
-	nearCycles    = 300 // of a free lock
 )
 
 // nearClients are the clients of that measurement, by backend.
@@ -35,8 +34,7 @@ var nearClients = map[string][]string{
 
 // A nearResult has the figures of one client.
 type nearResult struct {
-	freeCycle  time.Duration // the median
-	one, eight contention    // by the number of callers in each process
+	one, eight contention // by the number of callers in each process
 }
 
 // A contention is the result of callers that loop on one name.
@@ -88,10 +86,10 @@ func measureNearGroup(ctx context.Context, kind string, clients []string, rounds
 	return nearGroup{b, found}, nil
 }
 
-// interleave measures each client once in every round, and returns their medians. Each round begins with the next client,
-// so that neither a cold server nor a busy moment of the machine decides a comparison.
-func interleave(clients []string, rounds int, measure func(client string) (nearResult, error)) (map[string]nearResult, error) {
-	results := map[string][]nearResult{}
+// takeTurns measures each client once in every round, and returns its results by round. Each round begins with the next
+// client, so that neither a cold server nor a busy moment of the machine decides a comparison.
+func takeTurns[T any](clients []string, rounds int, measure func(client string) (T, error)) (map[string][]T, error) {
+	results := map[string][]T{}
 	for round := range rounds {
 		for i := range clients {
 			client := clients[(round+i)%len(clients)]
@@ -102,6 +100,15 @@ func interleave(clients []string, rounds int, measure func(client string) (nearR
 			results[client] = append(results[client], result)
 		}
 	}
+	return results, nil
+}
+
+// interleave lets the clients take turns, and returns their medians.
+func interleave(clients []string, rounds int, measure func(client string) (nearResult, error)) (map[string]nearResult, error) {
+	results, err := takeTurns(clients, rounds, measure)
+	if err != nil {
+		return nil, err
+	}
 	found := map[string]nearResult{}
 	for _, client := range clients {
 		found[client] = medianNearResult(results[client])
@@ -110,14 +117,12 @@ func interleave(clients []string, rounds int, measure func(client string) (nearR
 }
 
 func medianNearResult(rounds []nearResult) nearResult {
-	var cycles []time.Duration
 	var one, eight []contention
 	for _, round := range rounds {
-		cycles = append(cycles, round.freeCycle)
 		one = append(one, round.one)
 		eight = append(eight, round.eight)
 	}
-	return nearResult{freeCycle: median(cycles), one: medianContention(one), eight: medianContention(eight)}
+	return nearResult{one: medianContention(one), eight: medianContention(eight)}
 }
 
 func medianContention(rounds []contention) contention {
@@ -131,35 +136,12 @@ func medianContention(rounds []contention) contention {
 }
 
 func (m meter) measureNear(ctx context.Context) (found nearResult, err error) {
-	found.freeCycle, err = m.freeCycle(ctx)
-	if err != nil {
-		return found, err
-	}
 	found.one, err = m.contention(ctx, loopingAlone)
 	if err != nil {
 		return found, err
 	}
 	found.eight, err = m.contention(ctx, looping)
 	return found, err
-}
-
-// freeCycle returns the median time of Lock and Unlock of a new name.
-func (m meter) freeCycle(ctx context.Context) (time.Duration, error) {
-	var times []time.Duration
-	err := m.withClients(ctx, 1, 1, func(ctx context.Context, sessions []*bench.Session) error {
-		for range nearCycles {
-			took, err := timed(func() error { return lockAndUnlock(ctx, sessions[0], newName()) })
-			if err != nil {
-				return err
-			}
-			times = append(times, took)
-		}
-		return nil
-	})
-	if err != nil {
-		return 0, err
-	}
-	return median(times), nil
 }
 
 func (m meter) contention(ctx context.Context, d demand) (contention, error) {

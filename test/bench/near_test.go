@@ -21,7 +21,7 @@ func TestLongestWaitIncludesCallsThatNeverGotTheLock(t *testing.T) {
 
 func TestNearClientsTakeTurns(t *testing.T) {
 	resultOf := func(n time.Duration) nearResult {
-		return nearResult{n, contention{float64(2 * n), 3 * n}, contention{float64(4 * n), 5 * n}}
+		return nearResult{contention{float64(2 * n), 3 * n}, contention{float64(4 * n), 5 * n}}
 	}
 	measured := []time.Duration{90, 20, 21, 11, 10, 19} // The first is on a cold server.
 	var order string
@@ -40,12 +40,12 @@ func TestNearClientsTakeTurns(t *testing.T) {
 func TestNearSectionRanksEachColumn(t *testing.T) {
 	const ms = time.Millisecond
 	r := &report{near: []nearGroup{{&backend{kind: "redis", title: "Redis"}, map[string]nearResult{
-		pawlGoRedis: {2500 * time.Microsecond, contention{70, 50 * ms}, contention{90, 900 * ms}},
-		"redsync":   {2 * ms, contention{80, 7000 * ms}, contention{60, 800 * ms}},
+		pawlGoRedis: {contention{70, 50 * ms}, contention{90, 900 * ms}},
+		"redsync":   {contention{80, 7000 * ms}, contention{60, 800 * ms}},
 	}}}}
 	section, err := r.render(nearPart)
-	want := "| Redis | pawl/go-redis | 2.5 ms | 70 | **0.05 s** | **90** | 0.90 s |\n" +
-		"|  | redsync | **2.0 ms** | **80** | 7.00 s | 60 | **0.80 s** |\n"
+	want := "| Redis | pawl/go-redis | 70 | **0.05 s** | **90** | 0.90 s |\n" +
+		"|  | redsync | **80** | 7.00 s | 60 | **0.80 s** |\n"
 	if err != nil || !strings.Contains(section, want) {
 		t.Errorf("%v; no rows\n%sin:\n%s", err, want, section)
 	}

@@ -27,10 +27,11 @@ type part struct {
 
 var (
 	wholePage     = part{measure: (*report).measureAll}
+	freePart      = part{heading: "## A free lock\n", next: nearPart.heading, measure: (*report).measureFree}
 	nearPart      = part{heading: "## A backend in the same data center\n", next: "## Round trips\n", measure: (*report).measureNear}
 	distantPart   = part{heading: "## A distant process on SQL\n", next: "## Many replicas on one server\n", measure: (*report).measureDistant}
 	loadPart      = part{heading: "## Overload\n", next: "## One contended name, with work\n", measure: (*report).measureLoad}
-	fleetPart     = part{heading: "## Many replicas on one server\n", next: "## Throughput on loopback\n", measure: (*report).measureFleet}
+	fleetPart     = part{heading: "## Many replicas on one server\n", next: "## 1,000 concurrent goroutines\n", measure: (*report).measureFleet}
 	confirmedPart = part{heading: "## Locks that a replica confirms\n", next: "## Method\n",
 		measure: (*report).measureConfirmed, standsAlone: true}
 	troublePart = part{heading: "## A backend in trouble\n", next: "## Elections on Kubernetes\n", measure: (*report).measureTrouble}
@@ -103,6 +104,9 @@ func (r *report) values() map[string]any {
 	return map[string]any{
 		"Machine": describeMachine(), "Servers": r.servers(), "Clients": describeClients(), "Rounds": r.rounds,
 
+		"FreeTurn": r.freeSettings.turn.Seconds(), "FreePool": r.freeSettings.connections,
+		"FreeLoopback": r.freeTable(loopback), "FreeRelayed": r.freeTable(relayed),
+
 		"NearDelay": milliseconds(nearDelay), "NearWork": milliseconds(nearWork), "NearLength": nearLength.Seconds(),
 		"Near": r.nearTable(),
 
@@ -124,8 +128,6 @@ func (r *report) values() map[string]any {
 		"Contended": r.loopbackTable(column{"cycles/s", workCase.Name, rate},
 			column{"p99 of a cycle", workCase.Name, "p99_us"},
 			column{"smallest share", workCase.Name, "lowest_share"}),
-		"Throughput": r.loopbackTable(column{"1 goroutine", "uncontended-1", rate},
-			column{"16 goroutines", "uncontended-16", rate}, column{"256 goroutines", "uncontended-256", rate}),
 		"Concurrent": r.loopbackTable(column{"1,000 names: cycles/s", "uncontended-1000", rate},
 			column{"mean", "uncontended-1000", mean},
 			column{"one name: cycles/s", "hot-1", rate}, column{"mean", "hot-1", mean}),

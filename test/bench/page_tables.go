@@ -60,7 +60,7 @@ func (f figure) beats(other figure) bool {
 }
 
 func (r *report) nearTable() string {
-	t := newTable("backend", "client", "free lock", "one caller: leases/s", "longest wait", "eight callers: leases/s", "longest wait")
+	t := newTable("backend", "client", "one caller: leases/s", "longest wait", "eight callers: leases/s", "longest wait")
 	leases := func(c contention) figure { return figure{fmt.Sprintf("%.0f", c.leases), c.leases, true} }
 	wait := func(c contention) figure {
 		return figure{fmt.Sprintf("%.2f s", c.longestWait.Seconds()), -c.longestWait.Seconds(), true}
@@ -71,9 +71,7 @@ func (r *report) nearTable() string {
 			if !ok {
 				return noFigure
 			}
-			ms := found.freeCycle.Seconds() * 1000
-			free := figure{fmt.Sprintf("%.1f ms", ms), -ms, true}
-			return []figure{free, leases(found.one), wait(found.one), leases(found.eight), wait(found.eight)}[i]
+			return []figure{leases(found.one), wait(found.one), leases(found.eight), wait(found.eight)}[i]
 		})
 	}
 	return t.String()

@@ -83,21 +83,26 @@ func newSession(d driver.Driver, acquire acquireFunc) *bench.Session {
 
 // openGoRedis is pawl over go-redis: on one server, or with Redlock on several.
 func openGoRedis(ctx context.Context, url string, c bench.Case) (*bench.Session, error) {
+	d, closeLibrary := goRedisDriver(url)
+	return openPawl(ctx, url, c, d, closeLibrary)
+}
+
+func goRedisDriver(url string) (d driver.Driver, closeLibrary func()) {
 	var clients []*redis.Client
 	var members []driver.Driver
 	for _, host := range hostsOf(url) {
 		client := redis.NewClient(&redis.Options{Addr: host})
 		clients, members = append(clients, client), append(members, goredis.New(client, nil))
 	}
-	d := members[0]
+	d = members[0]
 	if len(members) > 1 {
 		d = redlock.New(members, nil)
 	}
-	return openPawl(ctx, url, c, d, func() {
+	return d, func() {
 		for _, client := range clients {
 			client.Close()
 		}
-	})
+	}
 }
 
 // openPgx is pawl over a pgx pool with a connection for each of 16 goroutines, and some to spare.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	sqldriver "database/sql/driver"
@@ -146,14 +147,20 @@ func openDB(raw string) (db *sql.DB, isMySQL bool, err error) {
 	return sql.OpenDB(connector), true, nil
 }
 
-// openTable is a table of the held names: INSERT acquires, DELETE releases, and a waiter retries every 10 ms.
-func openTable(ctx context.Context, url string, _ bench.Case) (*bench.Session, error) {
+// An sqlTable is a table of the held names: INSERT acquires, DELETE releases, and a waiter retries every 10 ms. Each
+// statement takes one round trip, since pgx keeps it prepared, and openDB lets MySQL's driver interpolate it.
+type sqlTable struct {
+	connections int
+	skipsFlush  bool // on PostgreSQL, DELETE does not wait for the disk
+}
+
+func (t sqlTable) open(ctx context.Context, url string, _ bench.Case) (*bench.Session, error) {
 	db, isMySQL, err := openDB(url)
 	if err != nil {
 		return nil, err
 	}
-	db.SetMaxOpenConns(64)
-	db.SetMaxIdleConns(64)
+	db.SetMaxOpenConns(t.connections)
+	db.SetMaxIdleConns(t.connections)
 	if _, err := db.ExecContext(ctx,
 		"CREATE TABLE IF NOT EXISTS bench_lock (name varchar(200) PRIMARY KEY)"); err != nil && !duplicate(err) {
 		db.Close()
@@ -162,6 +169,8 @@ func openTable(ctx context.Context, url string, _ bench.Case) (*bench.Session, e
 	insert, remove := "INSERT INTO bench_lock VALUES ($1)", "DELETE FROM bench_lock WHERE name = $1"
 	if isMySQL {
 		insert, remove = "INSERT INTO bench_lock VALUES (?)", "DELETE FROM bench_lock WHERE name = ?"
+	} else if t.skipsFlush {
+		remove += " AND set_config('synchronous_commit', 'off', true) <> ''"
 	}
 	return &bench.Session{
 		Lock: func(ctx context.Context, key string) (bench.Unlocker, error) {
@@ -179,8 +188,14 @@ func openTable(ctx context.Context, url string, _ bench.Case) (*bench.Session, e
 				return nil, err
 			}
 			return unlock(func(ctx context.Context) error {
-				_, err := db.ExecContext(ctx, remove, key)
-				return err
+				result, err := db.ExecContext(ctx, remove, key)
+				if err != nil {
+					return err
+				}
+				if deleted, err := result.RowsAffected(); err != nil || deleted != 1 {
+					return cmp.Or(err, errNotOwner)
+				}
+				return nil
 			}), nil
 		},
 		Close: db.Close,

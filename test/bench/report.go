@@ -25,14 +25,13 @@ var pageClients = map[string][]string{
 	"zk":        {"pawl", "go-zookeeper Lock"},
 }
 
-// pageParts are the loopback measurements of the page. They are sized so that together they take under ten minutes.
+// pageParts are the loopback measurements of the page. They are sized so that together they take about five minutes.
 var pageParts = []struct {
 	cases  []string
 	rounds int
 	length time.Duration
 }{
 	{[]string{workCase.Name}, pageRounds, 1200 * time.Millisecond},
-	{[]string{"uncontended-1", "uncontended-16", "uncontended-256"}, pageRounds, 700 * time.Millisecond},
 	{[]string{"uncontended-1000", "hot-1"}, 1, 2 * time.Second},
 }
 
@@ -57,6 +56,8 @@ type report struct {
 	results  []bench.Result
 	takeover map[string]float64
 
+	free         []*freeGroup
+	freeSettings freeSettings
 	confirmed    confirmedResults
 	evicting     map[evictingCase]float64
 	otherMachine string // this one, if the rest of the page is from another
@@ -73,6 +74,9 @@ func (r *report) measureAll(ctx context.Context, o *options, plan *bench.Plan) (
 	kinds := o.loadKinds()
 	r.fleet = fleetGroups(kinds, nil, nil)
 	if err := r.measureGroups(ctx, plan.Progress); err != nil { // early, because any error of a call ends the run
+		return err
+	}
+	if err := r.measureFree(ctx, o, plan); err != nil {
 		return err
 	}
 	if err := r.measureNear(ctx, o, plan); err != nil {
