@@ -149,7 +149,7 @@ func (d *Driver) Check() error {
 // Limits returns the smallest limits of any member.
 func (d *Driver) Limits() (l driver.Limits) {
 	smaller := func(a, b int) int { return cmp.Or(min(a, b), a, b) } // 0 is no limit
-	proposed := false // by some member
+	proposed := false                                                // by some member
 	for _, m := range d.members {
 		x := driver.LimitsOf(m.driver)
 		proposed = proposed || !x.NoTokens
