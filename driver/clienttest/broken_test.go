@@ -309,6 +309,7 @@ var mutants = map[string]map[string]hooks{
 	"told/who is in the way":                    {"keeps nothing": keepsNothing},
 	"option/time to stop":                       {"trusts too long": promisesTooMuch},
 	"option/a minimum":                          {"keeps nothing": keepsNothing},
+	"option/no wait for the release":            {"keeps every name": alwaysKeeps},
 	"option/no minimum after a rollback":        {"keeps every name": alwaysKeeps},
 	"option/no minimum for a failed Once":       {"keeps every name": alwaysKeeps},
 	"fault/unavailable":                         {"takes a refusal for a failure": fails},

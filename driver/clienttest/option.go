@@ -43,7 +43,7 @@ var optionCases = []Case{
 	},
 	{
 		Name: "no wait for the release",
-		Sentence: "With AsyncUnlock, Unlock returns before the release. The same client can lock again at once, " +
+		Sentence: "With AsyncUnlock, Unlock returns while the lock is still held. The same client can lock again at once, " +
 			"and after Close so can another.",
 		variants: []variant{mutex, fair, write, reader, permit},
 		check: func(c *run) {
@@ -52,11 +52,12 @@ var optionCases = []Case{
 			a.stall()
 			c.release(first)
 			c.within(0, "the release is in flight", func() bool { return a.blockedRequests() > 0 })
+			c.mustBeHeld(c.conflicting(b))
 			a.heal()
 
 			c.mustAcquireAtOnce("the same client", c.lock(a, c.name))
 			a.Close()
-			c.mustAcquireAtOnce("another client after Close", c.lock(b, c.name))
+			c.mustAcquireAtOnce("another client after Close", c.conflicting(b))
 		},
 	},
 	{
