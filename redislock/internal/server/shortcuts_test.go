@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"net"
 	"regexp"
 	"slices"
 	"strconv"
@@ -317,8 +318,14 @@ func TestMergedRaisesShareOneRestartCheck(t *testing.T) {
 		return nil
 	})
 
+	silent, err := net.Listen("tcp", "127.0.0.1:0") // a primary that sends nothing, so the server keeps its data
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer silent.Close()
+	host, port, _ := net.SplitHostPort(silent.Addr().String())
 	for _, when := range []string{"after a promotion", "after another promotion"} {
-		s.Do("REPLICAOF", "127.0.0.1", strconv.Itoa(s.Port())) // of itself, which keeps its data
+		s.Do("REPLICAOF", host, port)
 		s.Do("REPLICAOF", "NO", "ONE")
 		check(when)
 	}
