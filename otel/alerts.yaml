@@ -1,4 +1,4 @@
-# Alert rules for Prometheus, which must scrape at least once a minute. docs/operations.md says what to do about each.
+# Alert rules for Prometheus, which must scrape at least once a minute. docs/operations/monitoring.md says what to do about each.
 #
 # keep_firing_for keeps a missed scrape from ending an alert. Delete those lines for a Prometheus older than 2.42.
 #

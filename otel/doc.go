@@ -40,7 +40,7 @@
 // The idle nodes of a Schedule are not counted as waiters. The history of jobs is in the backend, and package admin
 // exports it.
 //
-// docs/operations.md has a Grafana dashboard and alert rules.
+// docs/operations/monitoring.md has a Grafana dashboard and alert rules.
 //
 // # Traces
 //

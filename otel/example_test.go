@@ -10,7 +10,7 @@ import (
 )
 
 // Metrics and spans go to the global providers, which the program sets up once with otel.SetMeterProvider and
-// otel.SetTracerProvider. docs/operations.md shows that for Prometheus.
+// otel.SetTracerProvider. docs/operations/monitoring.md shows that for Prometheus.
 func ExampleObserve() {
 	locks := pawlotel.Observe(pawl.New(memlock.New()), nil)
 	defer locks.Close()

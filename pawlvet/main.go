@@ -3,7 +3,7 @@
 //	pawlvet ./...
 //	go vet -vettool="$(which pawlvet)" ./...
 //
-// Run pawlvet -help for the rules, and see https://github.com/pawl-lock/pawl/blob/main/docs/pawlvet.md.
+// Run pawlvet -help for the rules, and see https://github.com/pawl-lock/pawl/blob/main/docs/reference/pawlvet.md.
 package main
 
 import (

@@ -21,7 +21,7 @@ func openLocks(ctx context.Context, url string) (*pawl.Client, error) {
 	return pawl.New(d), nil
 }
 
-// A program that calls Open, as that of docs/redis.md does, shares its locks with one that has its own client.
+// A program that calls Open, as that of docs/backends/redis.md does, shares its locks with one that has its own client.
 func TestRecipeWithoutAnAdapter(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)

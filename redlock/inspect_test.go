@@ -165,7 +165,7 @@ func (silentReader) Result(ctx context.Context, _ string) (driver.Result, error)
 	return driver.Result{}, errCut
 }
 
-// This is the readiness check of docs/production.md. Its deadline is shorter than the timeout of a member.
+// This is the readiness check of docs/operations/production.md. Its deadline is shorter than the timeout of a member.
 func TestInspectOfAFreeNameSucceedsWhileAMemberHangs(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		wires := backends(3).wires()

@@ -143,7 +143,7 @@ func (c *conn) examineVisibility(ctx context.Context, l *checkup.List) {
 }
 
 const literalDotRemedy = "stop all programs that use these locks, create the schema, grant access to it, and drop the stray " +
-	`tables as "A table with a dot in its name" in docs/internals/rare-cases.md shows: an unquoted name drops the wrong ones`
+	`tables as "A table with a dot in its name" in docs/reference/rare-cases.md shows: an unquoted name drops the wrong ones`
 
 // refuseLiteralDot returns an error if the lock table would be created with the dot in its name.
 func (c *conn) refuseLiteralDot(missing []string) error {

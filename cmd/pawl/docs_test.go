@@ -191,7 +191,7 @@ func TestPagesOfBackendsHaveOneOrder(t *testing.T) {
 	want := []string{"## Install", "## A complete program", "## Configure", "## Failures", "## Limits",
 		"## Share locks with other clients"}
 	for _, backend := range []string{"redis", "redlock", "sql", "etcd", "zookeeper", "kubernetes", "s3", "files"} {
-		name := "docs/" + backend + ".md"
+		name := "docs/backends/" + backend + ".md"
 		if got := regexp.MustCompile(`(?m)^## .*`).FindAllString(all[name], -1); !slices.Equal(got, want) {
 			t.Errorf("%s has the sections %q, want %q", name, got, want)
 		}
@@ -219,7 +219,7 @@ func TestPagesRun(t *testing.T) {
 			if err != nil {
 				t.Errorf("%s: %v: %s\n%s", name, err, block, out)
 			}
-			if name != "docs/cli.md" || block != blocks(page, "sh")[0] {
+			if name != "docs/guides/command.md" || block != blocks(page, "sh")[0] {
 				continue
 			}
 			for _, want := range []string{"deploying with token ", "two words\n$HOME\n*\n",
@@ -238,10 +238,10 @@ func TestPagesRun(t *testing.T) {
 // The example that reads its URL from a file never falls back to the default backend, which excludes no other machine.
 func TestPagesReadTheURLFromAFile(t *testing.T) {
 	t.Parallel()
-	all := blocks(pages(t)["docs/cli.md"], "sh")
+	all := blocks(pages(t)["docs/guides/command.md"], "sh")
 	i := slices.IndexFunc(all, func(block string) bool { return strings.Contains(block, "/etc/pawl/backend") })
 	if i < 0 {
-		t.Fatal("docs/cli.md has no such example")
+		t.Fatal("docs/guides/command.md has no such example")
 	}
 	example := strings.NewReplacer("/etc/pawl/", "", "./backup.sh", "touch ran").Replace(all[i])
 	s := onFiles(t)
@@ -361,7 +361,7 @@ func checkFlags(t *testing.T, name string, words []string, help map[string]strin
 	}
 }
 
-// The flags that docs/cli.md explains are there.
+// The flags that docs/guides/command.md explains are there.
 func TestRunPage(t *testing.T) {
 	t.Parallel()
 	help, err := exec.Command("sh", "-ec",
@@ -369,14 +369,14 @@ func TestRunPage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	flags := regexp.MustCompile("`(--?[a-z][a-z-]*)").FindAllStringSubmatch(pages(t)["docs/cli.md"], -1)
+	flags := regexp.MustCompile("`(--?[a-z][a-z-]*)").FindAllStringSubmatch(pages(t)["docs/guides/command.md"], -1)
 	for _, f := range flags {
 		if !regexp.MustCompile(`(^|[ ,])`+regexp.QuoteMeta(f[1])+`\b`).Match(help) && f[1] != "-u" {
-			t.Errorf("docs/cli.md speaks of %s, which no command has", f[1])
+			t.Errorf("docs/guides/command.md speaks of %s, which no command has", f[1])
 		}
 	}
 	if len(flags) < 10 {
-		t.Errorf("only %d flags found in docs/cli.md: has its form changed?", len(flags))
+		t.Errorf("only %d flags found in docs/guides/command.md: has its form changed?", len(flags))
 	}
 }
 

@@ -52,7 +52,7 @@ func buildWithWork(t *testing.T, program string) string {
 
 func TestPagesFileProgramExcludesOtherWorkingDirectories(t *testing.T) {
 	t.Parallel()
-	program := buildWithWork(t, blocks(pages(t)["docs/files.md"], "go")[0])
+	program := buildWithWork(t, blocks(pages(t)["docs/backends/files.md"], "go")[0])
 	s := onFiles(t)
 
 	first := s.inOwnDirectory().startCommand(exec.Command(program))
@@ -82,11 +82,11 @@ func TestPagesFileProgramExcludesOtherWorkingDirectories(t *testing.T) {
 // The line for the transition excludes the old line and the final one, whichever starts first.
 func TestPagesTransitionFromFlock(t *testing.T) {
 	t.Parallel()
-	page := pages(t)["docs/migrating.md"]
+	page := pages(t)["docs/operations/sharing-locks.md"]
 	lines := regexp.MustCompile("`(flock .*?)` becomes `(pawl .*?)`").FindStringSubmatch(page)
 	transitions := blocks(page, "sh")
 	if lines == nil || len(transitions) != 1 {
-		t.Fatal("docs/migrating.md has no transition from flock")
+		t.Fatal("docs/operations/sharing-locks.md has no transition from flock")
 	}
 
 	old, final, transition := lines[1], lines[2], transitions[0]

@@ -17,7 +17,7 @@ import (
 	"github.com/pawl-lock/pawl/redislock/redistest"
 )
 
-// scheduledJob installs what the examples of docs/cli.md need, in a directory. It returns the examples
+// scheduledJob installs what the examples of docs/guides/command.md need, in a directory. It returns the examples
 // in the given language, with only the server's address and the installation directories replaced.
 func scheduledJob(t *testing.T, language string) (*sandbox, []string) {
 	t.Helper()
@@ -39,7 +39,7 @@ func scheduledJob(t *testing.T, language string) (*sandbox, []string) {
 			t.Fatal(err)
 		}
 	}
-	page, err := os.ReadFile("../../docs/cli.md")
+	page, err := os.ReadFile("../../docs/guides/command.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -49,7 +49,7 @@ func scheduledJob(t *testing.T, language string) (*sandbox, []string) {
 		examples = append(examples, local.Replace(m[1]))
 	}
 	if len(examples) == 0 {
-		t.Fatalf("docs/cli.md has no %s example", language)
+		t.Fatalf("docs/guides/command.md has no %s example", language)
 	}
 	return s, examples
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/pawl-lock/pawl/memlock"
 )
 
-// This test is shown in docs/testing.md.
+// This test is shown in docs/guides/testing.md.
 func TestWeekOfReports(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		backend := memlock.New()

@@ -20,11 +20,11 @@ import (
 	"github.com/pawl-lock/pawl/sqllock/sqltest"
 )
 
-// This file runs the commands and the SQL of docs/flash-sale.md.
+// This file runs the commands and the SQL of docs/guides/flash-sale.md.
 
 // blocks returns the page's code blocks in a language.
 func blocks(t *testing.T, language string) (code []string) {
-	page, err := os.ReadFile("../../docs/flash-sale.md")
+	page, err := os.ReadFile("../../docs/guides/flash-sale.md")
 	if err != nil {
 		t.Fatal(err)
 	}

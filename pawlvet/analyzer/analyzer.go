@@ -94,7 +94,7 @@ func New() *analysis.Analyzer {
 			"The comment //pawlvet:ignore RULE silences that rule on its own line, or on the next one if it stands\n" +
 			"alone. Without a rule it silences all.\n\n" +
 			"-fix does not print the findings that it leaves: run again without it.",
-		URL: docs + "pawlvet.md",
+		URL: docs + "reference/pawlvet.md",
 	}
 	enabled := map[string]*bool{}
 	for _, r := range rules {

@@ -32,7 +32,7 @@ func TestChartShowsNoDistantFigureWithoutANearOne(t *testing.T) {
 }
 
 func TestChartShowsThePage(t *testing.T) {
-	page, err := os.ReadFile("../../docs/benchmarks.md")
+	page, err := os.ReadFile("../../docs/reference/benchmarks.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -146,7 +146,7 @@ func TestFreeCasesAreSelectedByWords(t *testing.T) {
 }
 
 func TestPageHasEachPart(t *testing.T) {
-	published, err := os.ReadFile("../../docs/benchmarks.md")
+	published, err := os.ReadFile("../../docs/reference/benchmarks.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,14 +10,14 @@
 //	go run . -near - -backend redis           a round trip of 1 ms and 10 ms of work; a path rewrites that section
 //	go run . -distant -                       a distant process beside a near loop on SQL; a path rewrites that section
 //	go run . -load - -backend redis           overload and the use of a contended lock, through the relay
-//	go run . -load ../../docs/benchmarks.md   rewrites those sections of that page, in about ten minutes
+//	go run . -load ../../docs/reference/benchmarks.md   rewrites those sections of that page, in about ten minutes
 //	go run . -fleet - -backend redis          many clients on one Redis or SQL server, and what a call costs the server
-//	go run . -fleet ../../docs/benchmarks.md  rewrites that section of that page, in about ten minutes
+//	go run . -fleet ../../docs/reference/benchmarks.md  rewrites that section of that page, in about ten minutes
 //	go run . -trouble - -backend etcd         what clients send to a backend in trouble; a path rewrites that section
 //	go run . -confirmed -                     Redis locks that a replica confirms; a path rewrites that section
 //	go run . -types - -case permits-free      semaphores, read-write locks and fair locks; needs Maven and a JDK
-//	go run . -types ../../docs/benchmarks.md  rewrites that section of that page, in about 15 minutes
-//	go run . -peers ../../docs/benchmarks.md  writes that page, in about 70 minutes
+//	go run . -types ../../docs/reference/benchmarks.md  rewrites that section of that page, in about 15 minutes
+//	go run . -peers ../../docs/reference/benchmarks.md  writes that page, in about 70 minutes
 //
 // Each loopback round runs in new processes, and the rounds of all clients are interleaved, so that a busy moment of
 // the machine affects all of them. Requests are read from the server's own counters. To profile:

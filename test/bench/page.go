@@ -13,7 +13,7 @@ import (
 	"github.com/pawl-lock/pawl/internal/tests/loadtest"
 )
 
-// This file writes docs/benchmarks.md, or a part of it, from a report.
+// This file writes docs/reference/benchmarks.md, or a part of it, from a report.
 
 //go:embed page.md.tmpl
 var pageTemplate string

@@ -12,7 +12,7 @@ import (
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
-// This file runs the measurements of docs/benchmarks.md.
+// This file runs the measurements of docs/reference/benchmarks.md.
 
 // pageClients are the clients in the loopback tables of the page, by backend.
 var pageClients = map[string][]string{

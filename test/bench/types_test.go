@@ -153,7 +153,7 @@ func TestTypesTableShowsLosses(t *testing.T) {
 }
 
 func TestTypesSectionKeepsItsConclusionsAndTheOtherSections(t *testing.T) {
-	published, err := os.ReadFile("../../docs/benchmarks.md")
+	published, err := os.ReadFile("../../docs/reference/benchmarks.md")
 	if err != nil {
 		t.Fatal(err)
 	}

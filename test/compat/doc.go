@@ -1,4 +1,4 @@
-// Package compat checks the two promises of docs/upgrading.md. Programs and processes of the latest release work with the
+// Package compat checks the two promises of docs/operations/upgrading.md. Programs and processes of the latest release work with the
 // working tree, and the data of every stored format opens.
 //
 //	go test -count=1 ./test/compat                                     # everything

@@ -11,7 +11,7 @@ import (
 )
 
 // TestStoredData has a process of each commit in writers store all that outlives it, on every backend and layout. The
-// process exits, and after the migration of docs/upgrading.md, if its format needs one, a new process must find all of it.
+// process exits, and after the migration of docs/operations/upgrading.md, if its format needs one, a new process must find all of it.
 func TestStoredData(t *testing.T) {
 	t.Parallel()
 	eachLayout(t, writers, func(t *testing.T, backend string, l layout) {
@@ -49,7 +49,7 @@ func upgrade(t *testing.T, l layout, r *release) {
 	}
 }
 
-// migrate takes the step that docs/upgrading.md asks for after stored format 1. On ZooKeeper, it does so for one name.
+// migrate takes the step that docs/operations/upgrading.md asks for after stored format 1. On ZooKeeper, it does so for one name.
 func (l layout) migrate(t *testing.T, name string) {
 	url, args := l.url, []string{"migrate"}
 	switch l.driver {

@@ -116,8 +116,8 @@ func TestInconclusiveTrialSupportsNoClaim(t *testing.T) {
 	}
 	dir := t.TempDir()
 	pages := map[string][]string{
-		"guarantees.md":        {"| no fault | K | K |"},
-		"internals/torture.md": {"2 of 6 trials", " processors, ", "| no fault | leases survive | sentinel |", "callers are served | etcd |"},
+		"reference/guarantees.md": {"| no fault | K | K |"},
+		"internals/torture.md":    {"2 of 6 trials", " processors, ", "| no fault | leases survive | sentinel |", "callers are served | etcd |"},
 	}
 	empty := fstest.MapFS{}
 	for name := range pages {
@@ -126,7 +126,7 @@ func TestInconclusiveTrialSupportsNoClaim(t *testing.T) {
 	if err := os.CopyFS(dir, empty); err != nil {
 		t.Fatal(err)
 	}
-	if err := writeTable(filepath.Join(dir, "guarantees.md"), "0123abcd", results); err != nil {
+	if err := writeTable(filepath.Join(dir, "reference/guarantees.md"), "0123abcd", results); err != nil {
 		t.Fatal(err)
 	}
 	for name, wanted := range pages {

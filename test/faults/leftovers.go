@@ -51,7 +51,7 @@ func (x *experiment) findLeftovers(h *history) error {
 }
 
 // mayKeepAbandonedHolds reports whether a request may have timed out on Kubernetes or S3 while the server's clock was
-// stepped. If its client then exits, the hold stays for an hour: see docs/internals/rare-cases.md.
+// stepped. If its client then exits, the hold stays for an hour: see docs/reference/rare-cases.md.
 func (h *history) mayKeepAbandonedHolds() bool {
 	stepped := slices.ContainsFunc(h.faults(), func(f fault) bool { return f.effect == workload.ClockStepped })
 	return stepped && h.backend().traits.ExpiryNeedsClock && len(h.delaysOver(h.TTL/2)) > 0

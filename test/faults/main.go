@@ -1,5 +1,5 @@
 // Faults injects faults into real servers, networks and client processes under load, and checks the recorded history
-// against the table of guarantees (docs/guarantees.md).
+// against the table of guarantees (docs/reference/guarantees.md).
 //
 //	go run ./test/faults -backend redis,etcd -faults "client killed,server restarted" -seed 7 -duration 10s
 //
@@ -43,7 +43,7 @@ func run() error {
 		pairs    = flag.Int("pairs", 0, "additional trials for each backend, each with a random pair of faults")
 		planFile = flag.String("plan", "", "run the plan in this file instead of a new one")
 		out      = flag.String("out", "", "directory for the plan, timelines and failed histories (default temporary)")
-		table    = flag.String("table", "", "replace the table of guarantees in this file, and the list in internals/torture.md beside it")
+		table    = flag.String("table", "", "replace the table of guarantees in this file, and the list in ../internals/torture.md")
 		parallel = flag.Int("parallel", 2, "how many backends are tested at a time")
 	)
 	flag.StringVar(backendList, "store", "", "same as -backend")

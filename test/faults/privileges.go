@@ -18,7 +18,7 @@ import (
 
 // The functions in this file start servers whose clients can lose their privileges.
 
-// sqlTables are those that docs/security.md grants access to.
+// sqlTables are those that docs/operations/security.md grants access to.
 var sqlTables = []string{"pawl_lock", "pawl_lock_process", "pawl_lock_state"}
 
 // withSQLUser creates the tables, and makes the clients a user who has only the documented privileges.

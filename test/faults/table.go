@@ -41,13 +41,14 @@ const (
 	tableEnd   = "<!-- written by test/faults: end -->\n"
 )
 
-// writeTable replaces the table in the page at path, and the results on leases and progress in internals/torture.md
-// beside that page. Both then show this run and nothing of an earlier one.
+// writeTable replaces the table in the page at path, and the results on leases and progress in ../internals/torture.md
+// from that page. Both then show this run and nothing of an earlier one.
 func writeTable(path, commit string, results []result) error {
 	if err := replaceSection(path, formatTable(commit, results)); err != nil {
 		return err
 	}
-	return replaceSection(filepath.Join(filepath.Dir(path), "internals", "torture.md"), formatInconclusive(results)+formatEvidence(results))
+	torture := filepath.Join(filepath.Dir(path), "..", "internals", "torture.md")
+	return replaceSection(torture, formatInconclusive(results)+formatEvidence(results))
 }
 
 // currentCommit names the code that the run tests. Changes to pages do not count.
@@ -105,7 +106,7 @@ func formatTable(commit string, results []result) string {
 	fmt.Fprintf(&w, "\nThe rows for failovers and shards add the servers that they need. Redis trials mix rueidis and go-redis\n"+
 		"clients, and on Sentinel and in a cluster with replicas half of them set `Replicas: 1`. PostgreSQL trials mix database/sql and pgxpool.\n"+
 		"\nThe table comes from one run of `make torture` on commit %s: %s.\n", commit, summary(results))
-	w.WriteString("That run also [checks leases and progress](internals/torture.md#inconclusive-trials).\n")
+	w.WriteString("That run also checks leases and progress.\n")
 	return w.String()
 }
 

@@ -117,7 +117,7 @@ func mustBeNewer(t *testing.T, when string, module []string, tag string) {
 // installAsSubmodule follows the recipe in the manual, and builds a clone of the result.
 func (s *user) installAsSubmodule(t *testing.T, repo *repository) {
 	readme := repo.read("README.md")
-	goMod := regexp.MustCompile("(?s)```text\n(module app\n.*?)```").FindStringSubmatch(repo.read("docs/install.md"))
+	goMod := regexp.MustCompile("(?s)```text\n(module app\n.*?)```").FindStringSubmatch(repo.read("docs/reference/install.md"))
 	if goMod == nil {
 		t.Fatal("the page has no go.mod")
 	}

@@ -19,7 +19,7 @@ func newUser(t *testing.T, repo *repository) *user {
 	return &user{mirrorEnv(t, repo.dir)}
 }
 
-// mirrorEnv returns an environment in which pawl comes only from the repository in dir, as in docs/install.md. All
+// mirrorEnv returns an environment in which pawl comes only from the repository in dir, as in docs/reference/install.md. All
 // other modules come from this machine's cache, or from where it is configured to look.
 func mirrorEnv(t *testing.T, dir string) []string {
 	cached := "file://" + filepath.Join(goEnv(t, "GOMODCACHE"), "cache", "download")

@@ -19,13 +19,13 @@ import (
 	"github.com/pawl-lock/pawl/redislock/redistest"
 )
 
-// This file takes the deployments of docs/migrating.md from that page, and runs each beside the one before it.
+// This file takes the deployments of docs/operations/sharing-locks.md from that page, and runs each beside the one before it.
 
 // deployment names the libraries and constructors whose locks a service acquires, from the outer to the inner one.
 type deployment []string
 
 func deploymentsOfThePage(t *testing.T) []deployment {
-	page, err := os.ReadFile("../../docs/migrating.md")
+	page, err := os.ReadFile("../../docs/operations/sharing-locks.md")
 	if err != nil {
 		t.Fatal(err)
 	}

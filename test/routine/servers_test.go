@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	page           = "../../docs/redis.md"
+	page           = "../../docs/backends/redis.md"
 	user, password = "app", "sesame"
 	maxMemory      = "200mb"
 )

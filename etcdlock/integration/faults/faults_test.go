@@ -160,7 +160,7 @@ func waitContenders(t *testing.T, c *etcdtest.Cluster, name string, n int64) {
 }
 
 // A member that is paused, leader or not, costs neither a lease nor, for long, a lock. It is paused for less than
-// the TTL: see docs/etcd.md for what etcd's old leader may do otherwise.
+// the TTL: see docs/backends/etcd.md for what etcd's old leader may do otherwise.
 func TestLeasesSurviveAPausedMember(t *testing.T) {
 	t.Parallel()
 	const ttl = 30 * time.Second

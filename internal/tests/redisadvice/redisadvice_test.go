@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-const page = "../../../docs/redis.md"
+const page = "../../../docs/backends/redis.md"
 
 func TestSettingsAreThoseOfThePage(t *testing.T) {
 	text := Section(t, page, "Configure the server")

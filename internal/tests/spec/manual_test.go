@@ -14,7 +14,7 @@ import (
 	"github.com/pawl-lock/pawl/memlock"
 )
 
-// This file has the code of docs/locks.md and the plain Schedule of docs/elections-and-jobs.md, and checks what their
+// This file has the code of docs/guides/locks.md and the plain Schedule of docs/guides/jobs.md, and checks what their
 // comments claim. Each snippet is the body of a function.
 
 type workFunc = func(context.Context) error

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Each case lets a call take exactly as long as docs/guarantees.md allows, and then a little longer.
+// Each case lets a call take exactly as long as docs/reference/guarantees.md allows, and then a little longer.
 func TestEveryOperationHasTimeLimits(t *testing.T) {
 	mutex := []Lock{{Kind: Exclusive, Name: mutexName}}
 	once := []Lock{{Kind: Once, Name: mutexName}}

@@ -106,7 +106,7 @@ func Waiting(h *History) (waited, excused time.Duration) {
 }
 
 // expiryBegins returns from when the time of a hold counts, if it was abandoned at a moment. Where the server has no
-// expiry, a waiter counts from its first sight of the hold, which an outage delays: see docs/kubernetes.md.
+// expiry, a waiter counts from its first sight of the hold, which an outage delays: see docs/backends/kubernetes.md.
 func (a *analysis) expiryBegins(abandoned Moment) Moment {
 	const longestBackoff = 2 * time.Second // each refused request is an outage of its own
 	begins := a.lastArrival(abandoned)

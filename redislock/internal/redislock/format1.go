@@ -29,7 +29,7 @@ func format1Layout(l *layout, prefix, own string) *format1.Layout {
 	}
 }
 
-// Migrate implements pawl migrate (docs/upgrading.md). It is for modules of this tree, since the type of
+// Migrate implements pawl migrate (docs/operations/upgrading.md). It is for modules of this tree, since the type of
 // the items is internal.
 func (d *Driver) Migrate(ctx context.Context, dryRun bool, report func(migration.Item)) error {
 	if err := d.format1.Migrate(ctx, dryRun, report); err != nil {

@@ -39,7 +39,7 @@ var kinds = []driver.Kind{driver.Exclusive, driver.Fair, driver.Read, driver.Wri
 // minTTL is also the timeout of a request. The first one of each driver includes the probe.
 const minTTL = 3 * time.Second
 
-// policy is that of docs/s3.md. SeaweedFS checks s3:ListBucket against the listed prefix, not against the bucket.
+// policy is that of docs/backends/s3.md. SeaweedFS checks s3:ListBucket against the listed prefix, not against the bucket.
 func policy(actions string) string {
 	return `{"Version": "2012-10-17", "Statement": [
 		{"Effect": "Allow", "Action": ["s3:ListBucket", ` + actions + `], "Resource": "arn:aws:s3:::deploy/locks/*"},

@@ -19,7 +19,7 @@ var dropStatement = regexp.MustCompile("DROP TABLE [^;\n]*_state[\"`]")
 
 // strayTablesRemedy returns the statement of the manual that drops the stray tables of locks.pawl_lock.
 func (s product) strayTablesRemedy(t *testing.T) string {
-	page, err := os.ReadFile("../../../docs/internals/rare-cases.md")
+	page, err := os.ReadFile("../../../docs/reference/rare-cases.md")
 	check(t, err)
 	for _, statement := range dropStatement.FindAllString(string(page), -1) {
 		if strings.Contains(statement, s.dialect.Quote("locks.pawl_lock")) {

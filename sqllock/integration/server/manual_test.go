@@ -12,7 +12,7 @@ import (
 	"github.com/pawl-lock/pawl/sqllock"
 )
 
-// manualOwnPool has the code of "Use your own pool" in docs/sql.md.
+// manualOwnPool has the code of "Use your own pool" in docs/backends/sql.md.
 func manualOwnPool(ctx context.Context, db *sql.DB, work func(context.Context) error) error {
 	backend := sqllock.New(db, sqllock.PostgreSQL, nil) // or sqllock.MySQL, also for MariaDB
 	locks := pawl.New(backend)

@@ -326,13 +326,13 @@ func TestAlertsHaveFaultsAndAdvice(t *testing.T) {
 			tested = append(tested, want.alert)
 		}
 	}
-	page := readFile(t, "../../../docs/operations.md")
+	page := readFile(t, "../../../docs/operations/monitoring.md")
 	for _, m := range regexp.MustCompile(`alert: (\w+)`).FindAllStringSubmatch(readFile(t, rulesFile), -1) {
 		if !slices.Contains(tested, m[1]) {
 			t.Errorf("no fault fires %s", m[1])
 		}
 		if !strings.Contains(page, "| `"+m[1]+"` |") {
-			t.Errorf("docs/operations.md does not say what to do about %s", m[1])
+			t.Errorf("docs/operations/monitoring.md does not say what to do about %s", m[1])
 		}
 	}
 }

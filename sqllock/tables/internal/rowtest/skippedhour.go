@@ -24,7 +24,7 @@ func StartInSkippedHour(t *testing.T) Database {
 // package in sqllock/tables/integration.
 func SkippedHourRemedy(t *testing.T) string {
 	t.Helper()
-	page, err := os.ReadFile("../../../../docs/internals/rare-cases.md")
+	page, err := os.ReadFile("../../../../docs/reference/rare-cases.md")
 	if err != nil {
 		t.Fatal(err)
 	}
