@@ -22,6 +22,8 @@ import (
 //
 // That a client does not show the ID proves nothing, since it may read a lagging copy or lack a privilege. So All waits
 // for a tied lock only if it has seen another holder or a waiter. Otherwise the pass is undecided.
+//
+// Tied locks are never handed off: see findTies. The ID of a hold that the call has re-entered still counts as proof.
 
 // maxUndecidedPasses limits the undecided passes in a row. Their backoffs add up to 0.62 s.
 const maxUndecidedPasses = 6

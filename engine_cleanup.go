@@ -14,6 +14,10 @@ import (
 // This file removes, in the background, what the client may have left in the backend. Its workers and its backlog are
 // bounded, so that an outage cannot exhaust the process. So is the rate of its retries, which would otherwise grow with
 // the backlog for as long as the outage lasts.
+//
+// The bounds have a price. What a dropped cleanup would have removed expires with its TTL or its session. And all overdue
+// cleanups share the same few retries until one of them succeeds. So while one shard is down, an outage of more than 2 s
+// on another shard can leave names blocked there until their TTL ends. So can a cleanup that times out after that long.
 
 const (
 	// maxCleanupWorkers limits concurrent cleanup requests.

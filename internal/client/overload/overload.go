@@ -34,6 +34,21 @@
 //     150 ms (workMargin times the work), so it becomes 295 ms. The next waiter is late after 1 s - 295 ms - 10 ms.
 //  4. A waiter that is still there after 1.25 s (outlastFactor times expectedStay) is served in order again.
 //  5. If the lock reaches nobody too late for 64 s (rememberedStays), the estimate expires, and no waiter is late.
+//
+// # Limits
+//
+//   - The policy starts slowly among many processes, since each learns of an overload only from its own calls. With dozens
+//     of replicas, nobody is served for a few seconds: docs/reference/benchmarks.md has the figures. Waiters could yield
+//     before there is evidence, but that would fail callers behind a queue that barely keeps up.
+//   - If callers are cancelled at random times, the expected stay is a poor guess. A waiter may then yield needlessly, and
+//     a few calls fail that order of arrival would have served.
+//   - A program looks like a caller that has left if it cancels the context of a Lock more than 1 ms after the call, but
+//     before Unlock. Its waiters may then be reordered, and wait up to three times as long.
+//   - A client remembers the overload of at most 4,096 names: see [Memory].
+//   - A fair lock shows an overload only to a caller that had at least two waiters ahead of it. A fair waiter is then
+//     assumed to need 44 % of that caller's stay, until later leases correct the estimate. So a fair waiter may leave
+//     although it had enough time.
+//   - A fair waiter yields only on a backend that reports driver.HeldError.Ahead. All of pawl's backends with fair locks do.
 package overload
 
 import (

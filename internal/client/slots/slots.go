@@ -7,6 +7,13 @@
 //
 // The pool has minSize slots, and grows for as long as that does not slow the responses. With 20 connections and a round
 // trip of 100 ms, it settles near 50 slots, where a request takes 300 ms. A client that pipelines reaches maxSize.
+// So a small pool of connections keeps room for other locks, and a client that pipelines is not slowed down.
+//
+// The pool grows only while jobs wait for a slot, and a failed request shrinks it to minSize. A step loses its slot if one
+// of its requests has had no response for 2 s: see [Slot.Forfeit].
+//
+// While the backend fails, only nodes wait for a slot. Try, RunTick and the end of a run go ahead without waiting, so that
+// they keep their time limits. If the tick of a node is superseded while the node waits, the node runs the latest tick.
 package slots
 
 import (

@@ -1,5 +1,41 @@
 // Package watch polls the locks and jobs of some backends and reports what is stuck. It derives from successive reads
 // what no backend records: how long a lock is usually held, who held it before, and whether its holder still renews it.
+// If a backend does not store when a waiter has arrived, that time comes from the reads too.
+//
+// # What it reads
+//
+// A [Board] reads up to 100 names of each backend every second, however many users view it. It prefers the names that are
+// viewed or waited for, and a search text counts as a viewed name. It lists all names and jobs at an interval between 2 s
+// and a minute, depending on the cost of a listing. Without a viewer it pauses for a thousand times the duration of a
+// listing, but for at most five minutes. state.go decides which readings are still current.
+//
+// # How it judges a lock
+//
+// A previous hold has "expired" if it was watched without a renewal until its TTL ran out. It was "force-released" if this
+// Board did that, and otherwise it has just "ended". The usual hold time is the median of the last 20 holds. It leaves out
+// the holds that have expired, have missed a renewal or were force-released here, and those whose start or end was not
+// seen, as in an outage.
+//
+// A lock is stuck if callers want it, and it has not changed hands for ten times its usual hold time and for at least
+// 10 s. If the usual hold time is not known, a lock is stuck after two minutes with waiters, or after one minute if the
+// waiters are seen to give up. For a Once, that time is an hour. A missed renewal, or a wait of over 30 s, is only a
+// warning, which the web UI shows in amber.
+//
+// Leaders and minimum holds are normal. So are the idle nodes of a job, unless the job has no history and has been running
+// for six hours. A hold of pawl acquire is never stuck: see [AcquireSuffix].
+//
+// # How it judges a job
+//
+// A job is judged by the last run of its latest tick. If that run was interrupted, the job is failing, unless the run before
+// that tick's interruptions has succeeded. A rolling deployment can interrupt one tick on several nodes. So one tick alone
+// makes the job failing only after three interruptions that span more than ten minutes, or after ten interruptions.
+//
+// While a failed run is being taken over or retried, the job is failing only if its previous tick has failed too, or after
+// ten attempts. A call of RunTick leaves no trace while it waits. So a Board allows such a call 20 s to take a run over,
+// counted from when the Board notices that the run has died. A single read, as by pawl job, reports the job as
+// failing at once.
+//
+// A run is slow, and is highlighted, once it has taken ten times as long as usual and more than a minute.
 package watch
 
 import (

@@ -15,6 +15,17 @@ import (
 //	after a poll that has failed       see Polls.OnFailure
 //	when an operator has changed it    at once
 //	now and then, as a check           at an interval that doubles from firstCheck to lastCheck
+//
+// A poll reads the history, and the requests and the pause if it needs them. Together, the rules give these times:
+//
+//   - At once, if the client has woken the node, or the node's own run has left a tick to rerun.
+//   - After 20 s, if another node has had the tick.
+//   - Every 20 s while a run is in progress elsewhere, or a pause delays a takeover.
+//   - When a retry is due.
+//   - After an interval that doubles from 1 s to 20 s, if a poll has failed or has found a lock of its run held.
+//   - Every 20 s if the client may not read @job-changes, while the latest tick can be rerun or a pause delays a run.
+//   - In any case after 5 minutes, and then at an interval that doubles up to an hour. This check finds a request that
+//     @job-changes lacks.
 
 // PollInterval is the time between two polls of a node that waits for another.
 const PollInterval = 20 * time.Second
