@@ -39,7 +39,7 @@ done
 
 refuse() {
 	echo "These tests need the programs of the Debian packages:$missing" >&2
-	echo "$1 CONTRIBUTING.md says where the tests look for them. \"make test\" needs none." >&2
+	echo "$1 docs/internals/testing.md says where the tests look for them. \"make test\" needs none." >&2
 	exit 1
 }
 

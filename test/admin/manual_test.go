@@ -11,7 +11,7 @@ import (
 	"github.com/pawl-lock/pawl"
 )
 
-// TestPicturesOfTheManual shows what the manual's pictures show. With -shots ../../docs, it replaces them.
+// TestPicturesOfTheManual shows what the manual's pictures show. With -shots ../../docs/operations, it replaces them.
 func TestPicturesOfTheManual(t *testing.T) {
 	t.Parallel()
 	main, orders := newStage(t), newStage(t)
