@@ -188,8 +188,7 @@ func TestPagesCompile(t *testing.T) {
 func TestPagesOfBackendsHaveOneOrder(t *testing.T) {
 	t.Parallel()
 	all := pages(t)
-	want := []string{"## Install", "## A complete program", "## Configure", "## Failures", "## Limits",
-		"## Share locks with other clients"}
+	want := []string{"## Install", "## Connect", "## Required settings", "## What a failure costs", "## Limits"}
 	for _, backend := range []string{"redis", "redlock", "sql", "etcd", "zookeeper", "kubernetes", "s3", "files"} {
 		name := "docs/backends/" + backend + ".md"
 		if got := regexp.MustCompile(`(?m)^## .*`).FindAllString(all[name], -1); !slices.Equal(got, want) {
@@ -205,6 +204,7 @@ func TestPagesOfBackendsHaveOneOrder(t *testing.T) {
 func TestPagesRun(t *testing.T) {
 	t.Parallel()
 	ran := 0
+	printed := map[string]string{} // by the blocks of each page
 	for name, page := range pages(t) {
 		for _, block := range blocks(page, "sh") {
 			if strings.HasSuffix(name, ".zh-CN.md") ||
@@ -219,15 +219,14 @@ func TestPagesRun(t *testing.T) {
 			if err != nil {
 				t.Errorf("%s: %v: %s\n%s", name, err, block, out)
 			}
-			if name != "docs/guides/command.md" || block != blocks(page, "sh")[0] {
-				continue
-			}
-			for _, want := range []string{"deploying with token ", "two words\n$HOME\n*\n",
-				"state:    free"} {
-				if !strings.Contains(string(out), want) {
-					t.Errorf("%s: the example printed %q, want %q in it", name, out, want)
-				}
-			}
+			printed[name] += string(out)
+		}
+	}
+
+	const guide = "docs/guides/command.md"
+	for _, want := range []string{"deploying with token ", "two words\n$HOME\n*\n", `"release 1.4"`, "state:    free"} {
+		if !strings.Contains(printed[guide], want) {
+			t.Errorf("%s: the examples printed %q, want %q in it", guide, printed[guide], want)
 		}
 	}
 	if ran < 2 {
@@ -273,7 +272,7 @@ func TestPagesName(t *testing.T) {
 	}
 	help := map[string]string{}
 	for name, page := range pages(t) {
-		if name == "CHANGELOG.md" || strings.HasPrefix(name, "docs/upgrading-from-") { // They name what was deleted.
+		if name == "CHANGELOG.md" { // It may name what was deleted.
 			continue
 		}
 		commands := regexp.MustCompile(
@@ -361,7 +360,7 @@ func checkFlags(t *testing.T, name string, words []string, help map[string]strin
 	}
 }
 
-// The flags that docs/guides/command.md explains are there.
+// The flags that the command's guide and reference explain are there.
 func TestRunPage(t *testing.T) {
 	t.Parallel()
 	help, err := exec.Command("sh", "-ec",
@@ -369,14 +368,18 @@ func TestRunPage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	flags := regexp.MustCompile("`(--?[a-z][a-z-]*)").FindAllStringSubmatch(pages(t)["docs/guides/command.md"], -1)
-	for _, f := range flags {
-		if !regexp.MustCompile(`(^|[ ,])`+regexp.QuoteMeta(f[1])+`\b`).Match(help) && f[1] != "-u" {
-			t.Errorf("docs/guides/command.md speaks of %s, which no command has", f[1])
+
+	all := pages(t)
+	for _, name := range []string{"docs/guides/command.md", "docs/reference/command.md"} {
+		flags := regexp.MustCompile("`(--?[a-z][a-z-]*)").FindAllStringSubmatch(all[name], -1)
+		for _, f := range flags {
+			if !regexp.MustCompile(`(^|[ ,])`+regexp.QuoteMeta(f[1])+`\b`).Match(help) && f[1] != "-u" {
+				t.Errorf("%s speaks of %s, which no command has", name, f[1])
+			}
 		}
-	}
-	if len(flags) < 10 {
-		t.Errorf("only %d flags found in docs/guides/command.md: has its form changed?", len(flags))
+		if len(flags) < 10 {
+			t.Errorf("only %d flags found in %s: has its form changed?", len(flags), name)
+		}
 	}
 }
 

@@ -19,7 +19,7 @@ import (
 var measured = flag.String("pawl", "", "the program that BenchmarkRun and the tests of initializers measure")
 
 // BenchmarkRun is pawl run under the locks of this machine, beside flock(1) and beside the start of a program as large
-// as pawl that does nothing. They take turns, so that a busy minute is one for all. docs/guides/command.md has its figures:
+// as pawl that does nothing. They take turns, so that a busy minute is one for all:
 //
 //	go test -run '^$' -bench Run -benchtime 1x ./cmd/pawl
 func BenchmarkRun(b *testing.B) {

@@ -11,7 +11,7 @@ import (
 
 func TestPythonExample(t *testing.T) {
 	t.Parallel()
-	example := blocks(pages(t)["docs/guides/command.md"], "python")[0]
+	example := blocks(pages(t)["docs/reference/command.md"], "python")[0]
 	s := onRedis(t, redistest.Start(t))
 	run := func(work string, code int, message string) {
 		t.Helper()

@@ -11,7 +11,7 @@ import (
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
-// The lines of docs/guides/command.md for shared locks and semaphores admit as many runs as their comments say.
+// The lines of docs/reference/command.md for shared locks and semaphores admit as many runs as their comments say.
 func TestPagesShareLocks(t *testing.T) {
 	t.Parallel()
 	for name, scripts := range map[string][]string{ // Only the last one waits.
@@ -52,14 +52,14 @@ func TestPagesShareLocks(t *testing.T) {
 	}
 }
 
-// startLineOf starts the line of docs/guides/command.md that runs a script. It adds -v, so that a wait is reported.
+// startLineOf starts the line of docs/reference/command.md that runs a script. It adds -v, so that a wait is reported.
 func (s *sandbox) startLineOf(script string) *proc {
 	s.t.Helper()
-	for line := range strings.Lines(pages(s.t)["docs/guides/command.md"]) {
+	for line := range strings.Lines(pages(s.t)["docs/reference/command.md"]) {
 		if args, ok := strings.CutPrefix(line, "pawl run "); ok && strings.HasSuffix(args, " ./"+script+"\n") {
 			return s.startCommand(exec.Command("sh", "-c", "exec pawl run -v "+args))
 		}
 	}
-	s.t.Fatalf("docs/guides/command.md has no line that runs %s", script)
+	s.t.Fatalf("docs/reference/command.md has no line that runs %s", script)
 	return nil
 }

@@ -17,9 +17,9 @@ import (
 	"github.com/pawl-lock/pawl/redislock/redistest"
 )
 
-// scheduledJob installs what the examples of docs/guides/command.md need, in a directory. It returns the examples
+// scheduledJob installs what the examples of a page need, in a directory. It returns the page's examples
 // in the given language, with only the server's address and the installation directories replaced.
-func scheduledJob(t *testing.T, language string) (*sandbox, []string) {
+func scheduledJob(t *testing.T, name, language string) (*sandbox, []string) {
 	t.Helper()
 	const password = "p@ss%40"
 	server := redistest.Start(t, "--requirepass", password)
@@ -30,16 +30,16 @@ func scheduledJob(t *testing.T, language string) (*sandbox, []string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for name, text := range map[string]string{
+	for program, text := range map[string]string{
 		"pawl": `cd ` + s.dir + `; echo >>calls; ` + pawl + ` "$@" >>output 2>&1; echo $? >>codes`,
 		"backup": `echo >>runs; i=0
 			while test $(wc -l <calls) -lt 2 && test $((i+=1)) -lt 1200; do sleep 0.05; done`,
 	} {
-		if err := os.WriteFile(s.path(name), []byte("#!/bin/sh\n"+text+"\n"), 0o700); err != nil {
+		if err := os.WriteFile(s.path(program), []byte("#!/bin/sh\n"+text+"\n"), 0o700); err != nil {
 			t.Fatal(err)
 		}
 	}
-	page, err := os.ReadFile("../../docs/guides/command.md")
+	page, err := os.ReadFile(filepath.Join(root, name))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -49,7 +49,7 @@ func scheduledJob(t *testing.T, language string) (*sandbox, []string) {
 		examples = append(examples, local.Replace(m[1]))
 	}
 	if len(examples) == 0 {
-		t.Fatalf("docs/guides/command.md has no %s example", language)
+		t.Fatalf("%s has no %s example", name, language)
 	}
 	return s, examples
 }
@@ -87,7 +87,7 @@ func (s *sandbox) background(name string, args ...string) {
 // that starts shortly before the job is due.
 func TestCrontabExample(t *testing.T) {
 	t.Parallel()
-	s, examples := scheduledJob(t, "crontab")
+	s, examples := scheduledJob(t, "docs/guides/command.md", "crontab")
 	if err := os.Mkdir(s.path("cron.d"), 0o755); err != nil {
 		t.Fatal(err)
 	}
@@ -111,7 +111,7 @@ func TestCrontabExample(t *testing.T) {
 
 func TestSystemdExample(t *testing.T) {
 	t.Parallel()
-	s, units := scheduledJob(t, "ini")
+	s, units := scheduledJob(t, "docs/reference/command.md", "ini")
 	args := []string{"verify", "--man=no", "--recursive-errors=no"}
 	for _, unit := range units {
 		path, _, _ := strings.Cut(unit, "\n")
@@ -132,7 +132,7 @@ func TestSystemdExample(t *testing.T) {
 
 func TestCronJobExample(t *testing.T) {
 	t.Parallel()
-	s, manifests := scheduledJob(t, "yaml")
+	s, manifests := scheduledJob(t, "docs/reference/command.md", "yaml")
 	var cronJob struct {
 		Spec struct {
 			Schedule    string
