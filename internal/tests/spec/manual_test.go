@@ -14,8 +14,8 @@ import (
 	"github.com/pawl-lock/pawl/memlock"
 )
 
-// This file has the code of docs/guides/locks.md and the plain Schedule of docs/guides/jobs.md, and checks what their
-// comments claim. Each snippet is the body of a function.
+// This file has the code of docs/guides/locks.md, docs/reference/locks.md and the plain Schedule of docs/guides/jobs.md,
+// and checks what their comments claim. Each snippet is the body of a function.
 
 type workFunc = func(context.Context) error
 
