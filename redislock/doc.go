@@ -39,7 +39,7 @@
 //
 //   - A server that loses writes (a crash without appendfsync always, a failover to a replica that lags, FLUSHALL,
 //     eviction under an allkeys-* policy) may grant a name to two holders. Check the fencing token at the resource.
-//   - After a manual SENTINEL FAILOVER, two primaries grant locks for some seconds. docs/backends/redis.md has a safe procedure,
+//   - After a manual SENTINEL FAILOVER, two primaries grant locks for some seconds. docs/operations/redis.md has a safe procedure,
 //     and the options with which a client leaves a silent Sentinel.
 //   - A server clock that jumps ahead ends holds early. A failover to a server whose clock is behind may repeat tokens.
 //

@@ -5,7 +5,7 @@
 //	locks := pawl.New(redlock.New([]driver.Driver{a, b, c}, nil))
 //
 // [Driver] is the quorum, [Options] configure it, and [QuorumError] says which members failed. Errors name members by
-// their position in [New], from 1. Members may be different kinds of backend. See docs/backends/redlock.md for operations.
+// their position in [New], from 1. Members may be different kinds of backend. See docs/backends/redlock.md for the settings.
 //
 // # Guarantees
 //

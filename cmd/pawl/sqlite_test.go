@@ -63,7 +63,7 @@ func TestNoCommandChangesTheModeOfAnApplicationsDatabase(t *testing.T) {
 	}
 }
 
-// A migration has created the tables. Without WAL mode, the command of docs/backends/sql.md still makes a whole backup.
+// A migration has created the tables. Without WAL mode, the command of docs/operations/sql.md still makes a whole backup.
 func TestBackupOfADatabaseThatKeepsItsMode(t *testing.T) {
 	t.Parallel()
 	s := onApplicationDatabase(t)
@@ -79,9 +79,9 @@ func TestBackupOfADatabaseThatKeepsItsMode(t *testing.T) {
 }
 
 func backupCommand(t *testing.T) string {
-	command := regexp.MustCompile(`pawl run .*sqlite3 .*`).FindString(pages(t)["docs/backends/sql.md"])
+	command := regexp.MustCompile(`pawl run .*sqlite3 .*`).FindString(pages(t)["docs/operations/sql.md"])
 	if command == "" {
-		t.Fatal("docs/backends/sql.md has no backup command")
+		t.Fatal("docs/operations/sql.md has no backup command")
 	}
 	return command
 }
@@ -111,7 +111,7 @@ func keepLocking(t *testing.T, file string) *atomic.Int64 {
 	return &acquisitions
 }
 
-// The command of docs/backends/sql.md ends while locks keep writing, and its copy has the rows that a plain copy lacks.
+// The command of docs/operations/sql.md ends while locks keep writing, and its copy has the rows that a plain copy lacks.
 func TestBackupUnderALock(t *testing.T) {
 	t.Parallel()
 	command, s := backupCommand(t), onApplicationDatabase(t)

@@ -20,7 +20,7 @@ import (
 	"github.com/pawl-lock/pawl/sqllock/sqltest"
 )
 
-// This file follows the steps of docs/backends/sql.md for PostgreSQL's logical replication, and then moves to the subscriber.
+// This file follows the steps of docs/operations/sql.md for PostgreSQL's logical replication, and then moves to the subscriber.
 
 // replicatedShop is an application whose table of orders is replicated to a subscriber.
 type replicatedShop struct {
@@ -73,9 +73,9 @@ var (
 
 // followManual runs each command of the steps on the server that its step names.
 func (s replicatedShop) followManual() {
-	steps := numberedStep.FindAllStringSubmatch(pages(s.t)["docs/backends/sql.md"], -1)
+	steps := numberedStep.FindAllStringSubmatch(pages(s.t)["docs/operations/sql.md"], -1)
 	if len(steps) == 0 {
-		s.t.Fatal("docs/backends/sql.md has no steps for logical replication")
+		s.t.Fatal("docs/operations/sql.md has no steps for logical replication")
 	}
 
 	for _, step := range steps {

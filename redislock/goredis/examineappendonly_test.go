@@ -129,7 +129,7 @@ func TestExamineAdvisesAnAppendOnlyFileThatKeepsTheData(t *testing.T) {
 			return remedyFor(t, onMember(t, s, &redlock.Options{Durable: true}), "member 1 does not sync")
 		},
 		"manual": func(t *testing.T, _ configuredServer) string {
-			return redisadvice.Section(t, "../../docs/backends/redis.md", "Turn on the append-only file")
+			return redisadvice.Section(t, "../../docs/operations/redis.md", "Turn on the append-only file")
 		},
 	} {
 		t.Run(source, func(t *testing.T) {

@@ -112,7 +112,7 @@ func TestFailureBehindSentinelsCostsNoLease(t *testing.T) {
 	}
 }
 
-// advisedGoRedis returns a client with the options that docs/backends/redis.md advises for Sentinels. dial may be nil.
+// advisedGoRedis returns a client with the options that docs/operations/redis.md advises for Sentinels. dial may be nil.
 func advisedGoRedis(t *testing.T, sentinel string, dial func(context.Context, string, string) (net.Conn, error)) *redis.Client {
 	c := redis.NewFailoverClient(&redis.FailoverOptions{MasterName: "mymaster", SentinelAddrs: []string{sentinel}, Dialer: dial,
 		MaxRetries: -1, ReadTimeout: redisadvice.SentinelReadTimeout})
@@ -120,7 +120,7 @@ func advisedGoRedis(t *testing.T, sentinel string, dial func(context.Context, st
 	return c
 }
 
-// Neither library leaves a silent Sentinel by default, so these clients have the options of docs/backends/redis.md.
+// Neither library leaves a silent Sentinel by default, so these clients have the options of docs/operations/redis.md.
 func TestSilentHostOfPrimaryAndSentinelCostsNoLease(t *testing.T) {
 	t.Parallel()
 	s := locktest.AdvisedSentinel(t)

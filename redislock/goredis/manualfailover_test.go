@@ -144,7 +144,7 @@ func slowDownCopies(s *redistest.Sentinel) {
 
 // failOverManually follows the page. config is a part of the old primary's configuration.
 func failOverManually(t *testing.T, s *redistest.Sentinel, config string) {
-	steps := redisadvice.Follow(t, "../../docs/backends/redis.md", "Fail over manually")
+	steps := redisadvice.Follow(t, "../../docs/operations/redis.md", "Fail over manually")
 	old := s.Primary()
 	steps.Run(old, "CONFIG SET min-replicas-to-write 99")
 	steps.Run(old, `CONFIG SET save ""`)

@@ -1,7 +1,7 @@
 // Package plain keeps mutexes in the layout "one plain string key, set if absent, with an expiry", which it shares with
 // redis-py, redsync, bsm/redislock (one key), node-redlock (one resource), redis-semaphore's mutex, Spring's
 // RedisLockRegistry, ShedLock and the like: whoever computes the same key on the same server is excluded.
-// docs/backends/redis.md says what each of them shares.
+// docs/operations/sharing-locks.md says what each of them shares.
 //
 // Nobody queues in this layout, and hardly anybody but pawl publishes a release. pawl's waiters are notified by pawl's
 // holders, and poll every 10 to 250 ms for the others'.

@@ -86,22 +86,35 @@ var plainRows = []row{
 		onServer(plainTests, "TestPeers", `prefix: "job-lock:default:", careless: true`)},
 }
 
-func TestMigrationTables(t *testing.T) { checkRows(t, "migrating.md", "# Migrating", migrationRows) }
-func TestCuratorTable(t *testing.T)    { checkRows(t, "zookeeper.md", "## Share locks", curatorRows) }
-func TestPlainKeysTable(t *testing.T)  { checkRows(t, "redis.md", "### Plain keys", plainRows) }
+func TestMigrationTables(t *testing.T) {
+	checkRows(t, migrationRows, "redsync and bsm/redislock", "Redisson (Java)", "From redsync to Redisson's layout",
+		"ShedLock (Java)", "flock")
+}
+
+func TestCuratorTable(t *testing.T)   { checkRows(t, curatorRows, "Layouts on ZooKeeper") }
+func TestPlainKeysTable(t *testing.T) { checkRows(t, plainRows, "Plain keys") }
 
 var (
 	tableBody = regexp.MustCompile(`(?m)^\|[-:| ]+\n((?:\|.*\n)+)`)
 	markup    = regexp.MustCompile("[`*[]|" + `\]\([^)]*\)`)
 )
 
-// checkRows runs the test of each row that the page has after the heading.
-func checkRows(t *testing.T, page, heading string, rows []row) {
-	_, section, _ := strings.Cut(read(t, filepath.Join(root, "docs", page)), heading)
+// checkRows runs the test of each row that the page has in the sections with these headings.
+func checkRows(t *testing.T, rows []row, headings ...string) {
+	const page = "operations/sharing-locks.md"
+	text := read(t, filepath.Join(root, "docs", page))
+
 	var untested []string
-	for _, table := range tableBody.FindAllStringSubmatch(section, -1) {
-		for line := range strings.Lines(table[1]) {
-			untested = append(untested, strings.Trim(markup.ReplaceAllString(line, ""), "| \n"))
+	for _, heading := range headings {
+		_, rest, found := strings.Cut(text, "# "+heading+"\n")
+		if !found {
+			t.Fatalf("docs/%s has no heading %q", page, heading)
+		}
+		section, _, _ := strings.Cut(rest, "\n#")
+		for _, table := range tableBody.FindAllStringSubmatch(section, -1) {
+			for line := range strings.Lines(table[1]) {
+				untested = append(untested, strings.Trim(markup.ReplaceAllString(line, ""), "| \n"))
+			}
 		}
 	}
 

@@ -20,7 +20,7 @@ import (
 	"github.com/pawl-lock/pawl/sqllock/tables"
 )
 
-// This file tests "Use several schemas" of docs/backends/sql.md on MySQL, for all of pawl's tables. Two replicas share their pools
+// This file tests "Use several schemas" of docs/operations/sql.md on MySQL, for all of pawl's tables. Two replicas share their pools
 // with pawl, and have last run USE for different tenants.
 
 // tenants has the pools of those replicas.

@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	page           = "../../docs/backends/redis.md"
+	page           = "../../docs/operations/redis.md"
 	user, password = "app", "sesame"
 	maxMemory      = "200mb"
 )
@@ -90,7 +90,7 @@ func (d *deployment) rules() []string {
 	case d.acl == hosted:
 		return []string{"~*", "&*", "+@all", "-@dangerous"}
 	case d.layout == plainKeys:
-		text := redisadvice.Section(d.t, page, "Plain keys")
+		text := redisadvice.Section(d.t, "../../docs/operations/sharing-locks.md", "Plain keys")
 		_, rules, _ := strings.Cut(text, "ACL SETUSER pawl on >… ")
 		rules, _, _ = strings.Cut(rules, "```")
 		return append(strings.Fields(rules), "+role")

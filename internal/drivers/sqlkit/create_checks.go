@@ -83,7 +83,7 @@ func (s TableSet) checkPublications(ctx context.Context, c sqltx.Conn, t Table) 
 		}
 		if publication != "" {
 			return fmt.Errorf("the publication %s would include the new table %s, and a subscriber that lacks a table stops "+
-				`applying all changes. Follow "Logical replication" in docs/backends/sql.md. If there is no subscriber, but only change `+
+				`applying all changes. Follow "Logical replication" in docs/operations/sql.md. If there is no subscriber, but only change `+
 				"data capture, it is enough to run %s: %w", publication, t.Name, s.Migration, driver.ErrInvalid)
 		}
 	}

@@ -1,4 +1,4 @@
-// Package redisadvice has the set-up that docs/backends/redis.md advises for a failover, so that tests run what users run. Its test
+// Package redisadvice has the set-up that docs/operations/redis.md advises for a failover, so that tests run what users run. Its test
 // compares it with that page. Package redistest starts the servers, and keeps its own defaults.
 package redisadvice
 

@@ -9,10 +9,13 @@ import (
 	"time"
 )
 
-const page = "../../../docs/backends/redis.md"
+const (
+	backendPage = "../../../docs/backends/redis.md"
+	page        = "../../../docs/operations/redis.md"
+)
 
 func TestSettingsAreThoseOfThePage(t *testing.T) {
-	text := Section(t, page, "Configure the server")
+	text := Section(t, backendPage, "Configure the server") + Section(t, page, "Prepare for a failover")
 	var advised []string
 	for _, m := range regexp.MustCompile("`([a-z-]+ [a-z0-9]+)`").FindAllStringSubmatch(text, -1) {
 		advised = append(advised, m[1])

@@ -17,7 +17,7 @@ import (
 	"github.com/pawl-lock/pawl/redislock/redistest"
 )
 
-// These tests try the advice of docs/backends/redis.md and of Examine.
+// These tests try the advice of docs/operations/redis.md and of Examine.
 
 // wantAdvice waits until Examine has a finding that passes and contains text. Nodes learn of a change at different times.
 func wantAdvice(t *testing.T, d *redislock.Driver, check, text string) {

@@ -162,10 +162,10 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-// The ACL in docs/backends/redis.md is enough, and nothing in it is too much.
+// The ACL in docs/operations/sharing-locks.md is enough, and nothing in it is too much.
 func TestDocumentedACL(t *testing.T) {
 	t.Parallel()
-	doc, err := os.ReadFile("../../../docs/backends/redis.md")
+	doc, err := os.ReadFile("../../../docs/operations/sharing-locks.md")
 	if err != nil {
 		t.Fatal(err)
 	}

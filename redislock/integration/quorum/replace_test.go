@@ -39,7 +39,7 @@ func TestDocumentedReplacementOfAMember(t *testing.T) {
 	runOnce(old)
 	bare := lockWithout(t, old, s[1], "bare majority")
 
-	steps := redisadvice.Follow(t, "../../../docs/backends/redlock.md", "Replace a member")
+	steps := redisadvice.Follow(t, "../../../docs/operations/redis.md", "Replace a member")
 	steps.Next("Stop the old member")
 	s[2].Kill()
 	steps.Next("Start the new server, and wait for `MaxTTL`")

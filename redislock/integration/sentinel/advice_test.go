@@ -14,7 +14,7 @@ import (
 	"github.com/pawl-lock/pawl/redislock/internal/locktest"
 )
 
-// These tests try the advice of docs/backends/redis.md and of Examine.
+// These tests try the advice of docs/operations/redis.md and of Examine.
 
 // findings returns what Examine finds at a level.
 func findings(t *testing.T, d *redislock.Driver, level driver.Level) string {

@@ -9,7 +9,7 @@ import (
 	"github.com/pawl-lock/pawl/redislock/redistest"
 )
 
-// This file starts the set-ups that docs/backends/redis.md advises. A test of a failover uses them unless it is about another one.
+// This file starts the set-ups that docs/operations/redis.md advises. A test of a failover uses them unless it is about another one.
 
 // AdvisedSentinel starts a primary, its replicas and their Sentinels. args are added to the servers' command lines.
 func AdvisedSentinel(t testing.TB, args ...string) *redistest.Sentinel {

@@ -17,7 +17,7 @@ import (
 )
 
 // The pools have five connections, as that of Open has on a default PostgreSQL. Those of the caller have the parameters of
-// "Run it in production" in docs/backends/sql.md.
+// "Give your pool a timeout" in docs/operations/sql.md.
 func TestLocksResumeAfterAFailoverFromAHungPrimary(t *testing.T) {
 	on(t, func(t *testing.T, s product) {
 		s.open(t).Close()
