@@ -233,7 +233,7 @@ func TestBurstOfJobsLeavesOtherLocksServed(t *testing.T) {
 	}
 }
 
-// The user's ACL names the keys of its jobs, until it follows the changelog.
+// The user's ACL names the keys of its jobs, until it follows the page on upgrading.
 func TestRerunsOfAUserWhoseACLListsItsJobs(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
@@ -273,9 +273,9 @@ func TestRerunsOfAUserWhoseACLListsItsJobs(t *testing.T) {
 		t.Fatal("the ACL covers the entry")
 	}
 
-	changelog, err := os.ReadFile("../../CHANGELOG.md")
+	page, err := os.ReadFile("../../docs/operations/upgrading.md")
 	b.must(err)
-	server.Do("ACL", "SETUSER", "app", regexp.MustCompile("~pawl:[^`]*@job-changes[^`]*").FindString(string(changelog)))
+	server.Do("ACL", "SETUSER", "app", regexp.MustCompile("~pawl:[^`]*@job-changes[^`]*").FindString(string(page)))
 	rerunWithin(older, 15*time.Second)
 	if server.Do("TYPE", "pawl:{@job-changes}") == "none" || server.Do("TYPE", "orders:1") != "string" {
 		t.Error("the entry or the application's data is missing")
