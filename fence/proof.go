@@ -8,10 +8,11 @@ import (
 	"unicode/utf8"
 )
 
-// Lease is what a guard needs to know about a lease; [*pawl.Lease] implements it. Holds with equal tokens are told
-// apart by the method ID() string if the type has it, and otherwise by Name.
+// Lease is what a guard needs to know about a lease; [*pawl.Lease] implements it. A guard must distinguish two holds
+// that have the same token. For that it calls the method ID() string if the type has one, and otherwise Name.
 //
-// A name and a token received from another process can implement it with an Err that returns nil.
+// To claim with a name and a token that you have received from another process, implement Lease with an Err that
+// returns nil.
 type Lease interface {
 	Name() string
 	Token() int64
@@ -27,8 +28,9 @@ type Proof struct {
 // MaxHold is the maximum length of Proof.Hold in bytes. A longer ID is replaced by its hash.
 const MaxHold = 255
 
-// tokenAdvice names the options of the backends that issue no tokens by default.
-const tokenAdvice = "set Tokens in the layout of a shared SQL table, or Fenced for plain or Redisson keys on Redis"
+// tokenAdvice names the options that decide whether a backend issues tokens.
+const tokenAdvice = "set Tokens in the layout of a shared SQL table, or Fenced for plain or Redisson keys on Redis, " +
+	"and do not set WithoutToken on a Redlock"
 
 // Show validates a lease and returns its [Proof], for use in a guard of your own. It does not block. It returns
 // [ErrStale] for a lease that is nil or has ended, and [ErrNoToken] for one without a token.
@@ -56,8 +58,9 @@ func Show(resource string, l Lease) (Proof, error) {
 	return Proof{token, strings.Clone(hold)}, nil
 }
 
-// Refused returns err, the result of l's claim. If that is [ErrStale] it first reports it to l, so that the observers
-// of a [*pawl.Lease] see every rejected write. It is for use in a guard of your own.
+// Refused is for use in a guard of your own. Pass it err, the result of a claim with l, and it returns err unchanged.
+// If err matches [ErrStale], Refused first reports the rejection to l, so that the observers of a [*pawl.Lease] see
+// every rejected write.
 func Refused(l Lease, err error) error {
 	if r, ok := l.(interface{ Refused(error) }); ok && errors.Is(err, ErrStale) {
 		r.Refused(err)
@@ -66,7 +69,7 @@ func Refused(l Lease, err error) error {
 }
 
 // ErrStale reports that a newer holder has claimed the resource, or that the lease has ended or is nil. The caller must
-// not write. In the first case the error is a *StaleError.
+// not write. If a newer holder has claimed the resource, the error is a [*StaleError].
 var ErrStale = errors.New("stale token")
 
 // ErrNoToken reports that the lease has no fencing token, because its backend does not issue any.

@@ -36,6 +36,7 @@ func TestTableRefusesWhatCannotWork(t *testing.T) {
 		{fence.Table{Dialect: fence.SQLite}, &sql.Tx{}, "r", nil, "no lease"},
 		{fence.Table{Dialect: fence.SQLite}, &sql.Tx{}, "r", none, "without a fencing token"},
 		{fence.Table{Dialect: fence.SQLite}, &sql.Tx{}, "r", none, "set Tokens in the layout"},
+		{fence.Table{Dialect: fence.SQLite}, &sql.Tx{}, "r", none, "do not set WithoutToken on a Redlock"},
 	} {
 		for _, claim := range []func(context.Context, *sql.Tx, string, fence.Lease) error{c.t.Claim, c.t.ClaimShared} {
 			if err := claim(t.Context(), c.tx, c.resource, c.l); err == nil || !strings.Contains(err.Error(), c.want) {
