@@ -1,10 +1,10 @@
 // Package fence protects a resource from stale lock holders by checking their fencing tokens.
 //
 // A lock alone cannot do that. A holder can be paused (by garbage collection, a hypervisor, a slow network) until its
-// lease has expired and another holder has done its work, and then send a late write. The resource can reject that
-// write if every holder presents its fencing token, which is larger for each later holder, and the resource stores the
-// largest token that it has seen: its high-water mark. To claim a resource is to check a token against the high-water
-// mark and raise the mark to it.
+// lease has expired and another holder has done its work, and then send a late write. To let the resource reject that
+// write, every holder presents its fencing token, which is larger for each later holder. The resource stores the
+// largest token that it has seen, which is called its high-water mark. To claim a resource is to check a token against
+// the high-water mark and raise the mark to that token.
 //
 // [Do] does all of this for work in a SQL database: it acquires one lock or several, claims their resources in a
 // transaction, runs the work and commits both together. The other guards are [Table] for a SQL transaction of your own, [Gate] inside a
@@ -26,8 +26,9 @@
 // # Exclusive and shared claims
 //
 // Claim is for writers, under an exclusive lock. ClaimShared is for readers under a read lock who need to be sure that
-// no late write changes what they read: after it, writers older than the reader are rejected. A shared claim must not
-// be older than the newest exclusive one, and an exclusive claim must not be older than any other.
+// no late write changes what they read. After a shared claim, writers with a smaller token than the reader's are
+// rejected. A shared claim is rejected if its token is smaller than that of an earlier exclusive claim. An exclusive
+// claim is rejected if its token is smaller than that of any earlier claim, shared or exclusive.
 //
 // A guard stores the token together with the ID of the hold that presented it. That hold may claim any number of
 // times. The same token from another hold is rejected, because it means that the backend has lost data.

@@ -11,13 +11,14 @@ import (
 	"time"
 )
 
-// Handler is an [http.Handler] that passes a request to Next only after claiming its fencing token for the resource
-// that it addresses. The request then carries the lease in its context ([FromContext]). Clients use a [Transport].
+// Handler is an [http.Handler] that fences the requests for Next. It claims the resource that a request addresses, with
+// the request's fencing token, and calls Next only if the claim succeeds. The request then carries the lease in its
+// context ([FromContext]). Clients use a [Transport].
 //
-// Requests for one resource run one at a time: otherwise a slow request could write after a newer holder's request has
-// read. That holds within this process. If several processes serve one resource, Next must claim again where it writes,
-// with the lease from its context and a guard that is atomic with the write ([Table], redisfence.Script). Parallel may
-// be set then.
+// Requests for one resource run one at a time, because otherwise a slow request could write after a newer holder's
+// request has read. A Handler can ensure that only within its own process. If several processes serve one resource,
+// Next must claim again where it writes. For that it uses the lease from its context, and a guard that is atomic with
+// the write ([Table], redisfence.Script). If Next does so, you may set Parallel.
 //
 // A rejected request never reaches Next. The response is application/problem+json (RFC 9457) with one of these codes:
 //
@@ -29,9 +30,9 @@ import (
 // # Trust
 //
 // The headers are not authenticated. A client that sends a made-up token with an exclusive lease locks out the real
-// holders until their tokens are larger, which takes up to Ahead. So admit only authenticated clients, for instance by
-// certificates as in the example. A request with a shared lease ([WithSharedLease]) is checked but does not raise the
-// high-water mark, so it locks out nobody.
+// holders until their tokens have grown larger, which can take as long as [Handler.Ahead]. So admit only authenticated
+// clients, for instance by certificates as in the example. A request with a shared lease ([WithSharedLease]) is checked
+// but does not raise the high-water mark, so it locks out nobody.
 //
 // After a wrong high-water mark, the command "pawl raise" makes the real tokens continue above it. Never lower the
 // mark: that would admit the late write of a paused holder.
@@ -43,19 +44,22 @@ type Handler struct {
 	Next     http.Handler
 	Parallel bool // requests for one resource may run at the same time
 
-	// OnError receives what the client is not shown: errors of the guard, and the senders of implausible tokens. It may
-	// be called concurrently.
+	// OnError receives the details that the client is not shown: the errors of the guard, and the address of each
+	// client that sends a token too far ahead of the clock. It may be called concurrently.
 	OnError func(error)
 
 	// Ahead is how far a token may be ahead of this server's clock. The tokens of Redis, SQL databases and files are
-	// microseconds since 1970, or a little more. Default: a day. Negative: no limit, for backends whose tokens are
-	// unrelated to a clock and larger, such as ZooKeeper's after some 1,600 leader elections.
+	// microseconds since 1970, or a little more. Default: a day.
+	//
+	// A negative value means no limit. Use it for a backend whose tokens are unrelated to the clock and can exceed it.
+	// ZooKeeper's tokens do so after some 1,600 leader elections.
 	Ahead time.Duration
 
-	// Turn is how long a request may run while another one waits for the same resource. Then its context is cancelled,
-	// reading its body fails, and after another second so does writing the response; Next must return. A newer holder's
-	// request goes ahead of older holders' waiting ones, so it waits for one Turn at most, however many of them hang.
-	// Default: 10 s.
+	// Turn is how long a request may run while another one waits for the same resource. Default: 10 s.
+	//
+	// After that time, the context of the running request is cancelled, and reading its body fails. A second later,
+	// writing its response fails too. Next must then return. A newer holder's request overtakes the waiting requests of
+	// older holders, so it waits for one Turn at most, however many of those requests hang.
 	Turn time.Duration
 
 	serializer serializer

@@ -24,12 +24,13 @@ type contextLease struct {
 	shared bool
 }
 
-// WithLease returns ctx with the lease that a [Transport] sends with requests made with it.
+// WithLease returns a copy of ctx that carries l. A [Transport] sends that lease with each request that has this
+// context.
 func WithLease(ctx context.Context, l Lease) context.Context {
 	return context.WithValue(ctx, leaseKey{}, contextLease{l, false})
 }
 
-// WithSharedLease is [WithLease] for a lease that others may hold at the same time: a read lock's.
+// WithSharedLease is [WithLease] for the lease of a read lock, which others may hold at the same time.
 func WithSharedLease(ctx context.Context, l Lease) context.Context {
 	return context.WithValue(ctx, leaseKey{}, contextLease{l, true})
 }
@@ -41,8 +42,8 @@ func FromContext(ctx context.Context) Lease {
 }
 
 // Transport is an [http.RoundTripper] that sends a lease's fencing token and hold ID in headers. It uses the lease in
-// the request's context ([WithLease]), so one client serves many leases. Inside a [Handler] that is the lease of the
-// incoming request, so a server passes it on to the next.
+// the request's context ([WithLease]), so one client serves many leases. Inside a [Handler], the context has the lease
+// of the incoming request, so a server passes that lease on to the servers that it calls.
 //
 // A request without a lease, or with one that has ended, is not sent: the error matches [ErrStale] or [ErrNoToken].
 // Derive the request's context from the lease's, so that it is cancelled when the lease is lost.

@@ -12,9 +12,9 @@ import (
 
 // Lock is what [Do] acquires: a [*pawl.Mutex], a [*pawl.RWMutex] for writing, or several of those in [pawl.All].
 //
-// Each holder of such a lock has a larger token than all before it. That is not so for a semaphore, a read lock, or one
-// name in two backends, so Do returns [pawl.ErrInvalid] for them. For a backend without tokens, that error also matches
-// [ErrNoToken].
+// Each holder of such a lock has a larger token than all holders before it. That is not true of a semaphore, a read
+// lock, or one name in two backends, so Do returns [pawl.ErrInvalid] for them. For a backend without tokens, Do returns
+// an error that matches both ErrInvalid and [ErrNoToken].
 type Lock interface {
 	Do(ctx context.Context, fn func(context.Context) error) error
 }

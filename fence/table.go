@@ -30,27 +30,32 @@ const (
 //
 // The table is separate from those of sqllock, so a long transaction does not block the renewal of any lease.
 //
-// It has one row for each resource that was ever claimed, and pawl never deletes one. No age makes that safe: the row
-// is the only thing that rejects a holder which was paused for that long. Delete a row only together with the resource
-// itself, when no transaction can write to it any more.
+// The table has one row for each resource that was ever claimed, and pawl never deletes a row. Even a very old row is
+// needed, because nothing else rejects a holder that was paused for that long. Delete a row only together with the
+// resource itself, when no transaction can write to the resource any more.
 type Table struct {
 	Dialect Dialect // required by Claim; Do detects it
 
 	// Name is "table" or "schema.table", of letters, digits and underscores. Default: "pawl_fence".
 	//
-	// Name the schema (on MySQL, the database) if the writers of a resource can be in different ones, as after USE or
-	// with another search_path. Otherwise each schema has its own high-water marks, and a stale holder can be admitted.
+	// Name the schema (on MySQL, the database) if the writers of a resource can have different current schemas, as
+	// after USE or with another search_path. Otherwise each schema has its own high-water marks, and a stale holder can
+	// be admitted.
 	Name string
 
-	// Idle is how long a transaction may go without sending a statement after its claim. After that the server ends it, so
-	// that a paused holder does not block the next one. Do keeps a shorter timeout of the session, and Claim keeps any
-	// that the session or the transaction has. Default: a minute. PostgreSQL only; on MariaDB set
-	// idle_write_transaction_timeout, and on MySQL wait_timeout.
+	// Idle is how long a transaction may go without sending a statement after its claim. After that time the server
+	// ends the transaction, so that a paused holder does not block the next one. Default: a minute.
+	//
+	// If the session already has a timeout for idle transactions, Do uses the shorter of the two. Claim keeps any such
+	// timeout of the session or the transaction, even a longer one.
+	//
+	// Idle works only on PostgreSQL. On MariaDB, set idle_write_transaction_timeout, and on MySQL, set wait_timeout.
 	Idle time.Duration
 }
 
-// ErrReadFirst reports that a transaction read before it claimed, and that another has claimed, and possibly written,
-// since. What it has read is outdated, and so is its snapshot. Roll back and retry with the claim first.
+// ErrReadFirst reports that a transaction read before it claimed, and that another transaction has claimed the resource
+// since that read. The other transaction may have written, so what this one has read is outdated, and so is its
+// snapshot. Roll back, and retry with the claim as the first statement.
 var ErrReadFirst = errors.New("the transaction has read before it claimed")
 
 const defaultTable = "pawl_fence"
@@ -63,20 +68,23 @@ const maxResource = 1024
 // the row, until ctx ends.
 //
 // It returns [ErrStale] if a newer hold has claimed ([*StaleError]) or the lease has ended or is nil, and [ErrNoToken]
-// for a lease without a token. The high-water mark is then unchanged, and the caller must roll back. A read-only server
-// is an error, also for an administrator of MySQL. Any other error is the database's; retry the transaction after a
-// deadlock or a serialization failure.
+// for a lease without a token. The high-water mark is then unchanged, and the caller must roll back. Claim fails on a
+// read-only server, even for a MySQL administrator whom that server would let write. Any other error is the database's;
+// retry the transaction after a deadlock or a serialization failure.
 //
 // Claim must be the first statement of tx. Under READ COMMITTED it only has to precede the reads that the work depends
-// on. At higher isolation levels, which include MySQL's default, an earlier snapshot would hide the previous holder's
-// writes. A transaction that read too early and was overtaken by another claim gets [ErrReadFirst] on MySQL and
-// SQLite. On PostgreSQL above READ COMMITTED it gets the serialization failure 40001, as does a claim that had to
-// wait. On SQLite, use BEGIN IMMEDIATE.
+// on. At higher isolation levels, which include MySQL's default, an earlier read takes a snapshot that would hide the
+// previous holder's writes. On SQLite, begin tx with BEGIN IMMEDIATE.
 //
-// On a server that takes the snapshot at BEGIN, such as TiDB, even a claim that comes first can get ErrReadFirst. So can
-// a serializable one that had to wait on MariaDB with innodb_snapshot_isolation.
+// If tx has read too early, and another transaction has claimed since, Claim returns [ErrReadFirst] on MySQL and
+// SQLite. On PostgreSQL above READ COMMITTED, it returns the serialization failure 40001. At those levels of
+// PostgreSQL, a claim that had to wait for another one gets 40001 too.
 //
-// On PostgreSQL, Claim limits how long tx may be idle from then on, unless the caller has: see [Table.Idle].
+// In two cases, even a claim that comes first can get ErrReadFirst. One is a server that takes the snapshot at BEGIN,
+// such as TiDB. The other is MariaDB with innodb_snapshot_isolation, if tx is serializable and the claim had to wait.
+//
+// On PostgreSQL, Claim limits how long tx may be idle from then on, unless the caller has set a limit: see
+// [Table.Idle].
 //
 // A holder that runs several transactions must claim in each. A transaction under several locks claims each resource
 // with its own lease, before any other read, and in the order of their names, as [Do] does.

@@ -10,17 +10,18 @@ import (
 	"github.com/pawl-lock/pawl/fence/sqltx"
 )
 
-// OnceFenced is [OnceInTx] in the transaction of [fence.Do]: it runs fn once for key, while it holds lock and is fenced
-// by it. The claim, the work and the record are committed together. The key names the request, and lock names the data.
+// OnceFenced combines [OnceInTx] and [fence.Do] in one transaction. It runs fn once for key, while it holds lock and is
+// fenced by that lock's token. The claim, the work and the record are committed together. The key names the request,
+// and lock names the data.
 //
 //	paid, err := record.OnceFenced(ctx, db, locks.Mutex("order:"+orderID), "payment:"+eventID, 72*time.Hour, markPaid)
 //
 // A result that is already recorded is returned without acquiring lock. A duplicate that arrives during the first run
 // waits for lock, and then gets that run's result.
 //
-// The rules of OnceInTx apply to key, window, fn, T and [pawl.ErrUnknown], and those of fence.Do to lock. Since both
-// retry, fn can run up to 19 times. If a lease is lost or stale, nothing is committed, and the error matches
-// [pawl.ErrLost] or [fence.ErrStale]. The call can then be repeated.
+// The rules of OnceInTx apply to key, window, fn, T and [pawl.ErrUnknown]. The rules of fence.Do apply to lock. Both
+// functions retry, so fn can run up to 19 times. If a lease is lost or stale, nothing is committed, and the error
+// matches [pawl.ErrLost] or [fence.ErrStale]. The call can then be repeated.
 //
 // The first call with a pool creates the tables pawl_once and pawl_fence if they are missing.
 func OnceFenced[T any](ctx context.Context, db *sql.DB, lock fence.Lock, key string, window time.Duration,

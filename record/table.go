@@ -16,15 +16,15 @@ import (
 // Table stores the records in the database that the work changes. It is plain data and safe for concurrent use. It
 // needs the privileges SELECT, INSERT, UPDATE and DELETE.
 //
-// The zero Table is pawl_once in any dialect. The first [OnceInTx] with a pool creates the table if it is missing, as
-// [fence.Do] creates its own: it returns [pawl.ErrInvalid] instead of creating one that would do harm, and says how to go on.
+// The zero Table is pawl_once in any dialect. The first [OnceInTx] with a pool creates the table if it is missing. Like
+// [fence.Do], it returns [pawl.ErrInvalid] instead if a new table would do harm, with a message that says how to go on.
 type Table struct {
 	Dialect fence.Dialect // required by CreateTable; the other calls detect it
 
 	// Name is "table" or "schema.table", of letters, digits and underscores. Default: "pawl_once".
 	//
-	// Name the schema (on MySQL, the database) if the callers of a key can be in different ones, as after USE or with
-	// another search_path. Otherwise each schema has its own records, and the work can run once in each.
+	// Name the schema (on MySQL, the database) if the callers of a key can have different current schemas, as after USE
+	// or with another search_path. Otherwise each schema has its own records, and the work can run once in each.
 	Name string
 
 	Isolation sql.IsolationLevel // of the transactions. Default: the database's
@@ -35,8 +35,9 @@ const (
 	maxKey       = 1024 // bytes, on every database
 )
 
-// CreateTable returns the statement that creates the table if it does not exist, for use in a migration. It sets no
-// privileges, so on Supabase, revoke those of anon and authenticated, as the output of pawl schema does.
+// CreateTable returns the statement that creates the table if it does not exist, for use in a migration. The statement
+// sets no privileges. So on Supabase, revoke the privileges of the roles anon and authenticated on the table yourself,
+// as the output of "pawl schema" does.
 func (t Table) CreateTable() (string, error) {
 	name, err := t.quoted()
 	if err != nil {
@@ -118,7 +119,8 @@ const (
 // reads no results. OnceInTx sweeps from time to time; call Sweep to shrink a table that is no longer in use. It blocks
 // until the database responds or ctx ends.
 //
-// The hour is how much longer than its window a run can be paused and still be rejected.
+// An expired record stays for that hour so that it can still reject a duplicate run that was paused. Such a run is
+// rejected if its pause is at most an hour longer than the window.
 func (t Table) Sweep(ctx context.Context, db *sql.DB) (int64, error) {
 	return t.SweepIn(ctx, sqltx.Std(db))
 }

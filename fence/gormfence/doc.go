@@ -9,9 +9,10 @@
 //
 // # The db that you pass
 //
-// It must be a pool: the result of [gorm.Open], or a session of it. A transaction, a single connection, a ConnPool that
-// is no [*sql.DB], a dry run and a db with an error get [pawl.ErrInvalid] before any lock is acquired. As with
-// [gorm.DB.Transaction], the function's handle keeps db's conditions, scopes and settings. Its context is the function's.
+// The db must be a pool: the result of [gorm.Open], or a session of it. The calls return [pawl.ErrInvalid], before any
+// lock is acquired, if db is a transaction, a single connection or a dry run, if its ConnPool is not a [*sql.DB], or if
+// it has an error. As with [gorm.DB.Transaction], the function's handle keeps db's conditions, scopes and settings. The
+// handle has the function's context.
 //
 // With the plugin dbresolver, the transaction begins where db.Transaction would: in the database of gorm.Open. To choose
 // a source of a resolver, pass db.Clauses(dbresolver.Use(name), dbresolver.Write). All statements of the function go to
@@ -19,16 +20,17 @@
 //
 // # The handle that the function gets
 //
-// Its sessions, hooks and associations stay in the transaction. A nested Transaction is a savepoint. With
-// DisableNestedTransaction it is none, so the work of one that fails is committed if the function ignores the error.
-// Use the handle in one goroutine at a time.
+// The handle's sessions, hooks and associations stay in the transaction. A nested Transaction is a savepoint. With
+// DisableNestedTransaction there is no savepoint, so the work of a nested Transaction that fails is committed if the
+// function ignores its error. Use the handle in one goroutine at a time.
 //
-// Commit and Rollback, also as SQL text, fail with [pawl.ErrInvalid]. So does the call as a whole, which commits nothing.
-// Begin, Connection and DB fail too, and so does any statement after the function has returned, or after the database has
-// rolled the transaction back.
+// Commit and Rollback fail with [pawl.ErrInvalid], also if they are sent as SQL text. The whole call then fails with
+// that error, and commits nothing. Begin, Connection and DB fail too. Any statement fails after the function has
+// returned, or after the database has rolled the transaction back.
 //
-// The handle does not use the cache of [gorm.Config.PrepareStmt]. A session that sets PrepareStmt does. On MySQL each of
-// its statements then costs two more round trips, because GORM does not show pawl their errors.
+// The handle does not use the cache of [gorm.Config.PrepareStmt], but a session of the handle that sets PrepareStmt
+// does. On MySQL, each statement of such a session costs two more round trips, because GORM does not show pawl its
+// errors.
 //
 // # What is not fenced
 //
