@@ -156,7 +156,7 @@ func testMove(t *testing.T, s replicatedShop) {
 	onPrimary := onURL(t, s.primary.URL)
 	onPrimary.expect(0, "", "acquire", "--ttl", "1h", "deploy")
 	onPrimary.expect(0, "", "raise", "stock", fmt.Sprint(raised))
-	execAll(t, s.primary, onPrimary.expect(0, "", "schema", "--dialect", "postgres", "--for", "record")) // as fencing.md says
+	execAll(t, s.primary, onPrimary.expect(0, "", "schema", "--dialect", "postgres", "--for", "record")) // as a migration does
 	s.order(s.primary, "order:1")
 
 	s.awaitSubscriber()

@@ -1,3 +1,3 @@
-// Package recipes holds the code of docs/recipes.md, docs/guides/fencing.md, docs/guides/jobs.md, docs/guides/getting-started.md and
-// docs/guides/testing.md, so that it is compiled and tested. Copy what you need: it is not a library.
+// Package recipes holds the code of docs/recipes.md and of several guides in docs/guides, so that it is compiled and tested.
+// Copy what you need: it is not a library.
 package recipes

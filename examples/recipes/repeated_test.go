@@ -18,7 +18,7 @@ import (
 	"github.com/pawl-lock/pawl/record"
 )
 
-// This file tests the table of "Choose a tool for a repeated request" in docs/guides/fencing.md.
+// This file tests the table of "Choose a tool for a repeated request" in docs/guides/once.md.
 
 // payments inserts a row for each run of a request.
 type payments struct{ *sql.DB }

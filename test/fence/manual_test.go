@@ -17,7 +17,7 @@ import (
 	"github.com/pawl-lock/pawl/memlock"
 )
 
-// This file has the code of docs/guides/fencing.md for All and Striped. Each snippet is the body of a function.
+// This file has the code of docs/reference/fencing.md for All and Striped. Each snippet is the body of a function.
 
 func manualAll(ctx context.Context, locks *pawl.Client, db *sql.DB, from, to string,
 	transfer func(context.Context, *sql.Tx) error) error {

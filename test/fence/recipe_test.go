@@ -22,7 +22,7 @@ import (
 	"github.com/pawl-lock/pawl/sqllock/sqltest"
 )
 
-// sellOnce is record.OnceFenced with the shorter limit of "Limit an idle transaction" in docs/guides/fencing.md.
+// sellOnce is record.OnceFenced with the shorter limit of "Idle transactions" in docs/reference/fencing.md.
 func sellOnce(ctx context.Context, locks *pawl.Client, db *sql.DB, item, requestID string,
 	insertOrder func(context.Context, *sql.Tx) (int64, error)) error {
 	_, err := record.OnceFencedIn(ctx, sqltx.Std(db), record.Table{}, fence.Table{Idle: 10 * time.Second},

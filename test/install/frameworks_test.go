@@ -28,7 +28,7 @@ var frameworks = []framework{
 		files: []string{"echo4.go", "orders.go"}, output: twoOrders},
 	{module: "idempotency/echo5idempotency", requires: "github.com/labstack/echo/v5", page: "docs/recipes.md",
 		files: []string{"echo5.go", "orders.go"}, output: twoOrders},
-	{module: "fence/gormfence", requires: "gorm.io/gorm", page: "docs/guides/fencing.md",
+	{module: "fence/gormfence", requires: "gorm.io/gorm", page: "docs/reference/fencing.md",
 		files: []string{"gorm.go"}, driver: "gorm.io/driver/sqlite", output: "<nil>\nsold out\n"},
 }
 

@@ -1,4 +1,4 @@
-// Package java_test tests Fence.java, which docs/guides/fencing.md shows, beside Go holders that use fence.Do. Maven downloads
+// Package java_test tests Fence.java, which docs/reference/fencing.md shows, beside Go holders that use fence.Do. Maven downloads
 // Redisson and the JDBC drivers.
 package java_test
 

@@ -16,7 +16,7 @@ import (
 	"github.com/pawl-lock/pawl/memlock"
 )
 
-// The code in this file is shown in docs/guides/fencing.md and docs/guides/testing.md.
+// The code in this file is shown in docs/reference/fencing.md and docs/guides/testing.md.
 
 var errSoldOut = errors.New("sold out")
 

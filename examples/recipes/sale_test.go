@@ -1,0 +1,169 @@
+package recipes
+
+import (
+	"database/sql"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/memlock"
+	"github.com/pawl-lock/pawl/sqllock/sqltest"
+)
+
+// This file runs the handlers of docs/guides/fencing.md and docs/guides/once.md, with the DSNs and the tables of those pages.
+
+// fromGuide returns the first group of pattern in a guide.
+func fromGuide(t *testing.T, name, pattern string) string {
+	page, err := os.ReadFile("../../docs/guides/" + name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	m := regexp.MustCompile(pattern).FindSubmatch(page)
+	if m == nil {
+		t.Fatalf("%s has nothing that matches %s", name, pattern)
+	}
+	return string(m[1])
+}
+
+// guideShop is four replicas of a shop.
+type guideShop struct {
+	db       *sql.DB
+	backends []*memlock.Driver // each replica's connection to the locks
+	replicas []http.Handler
+}
+
+func startGuideShop(t *testing.T, driver, dsn string) guideShop {
+	db, err := sql.Open(driver, dsn)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { db.Close() })
+	db.SetMaxOpenConns(10)
+	db.SetConnMaxIdleTime(5 * time.Second)
+
+	for _, page := range []string{"fencing.md", "once.md"} {
+		for statement := range strings.Lines(fromGuide(t, page, "(?s)```sql\n(.*?)```")) {
+			if _, err := db.Exec(statement); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+
+	s, shared := guideShop{db: db}, memlock.New()
+	for range 4 {
+		backend := shared.Share()
+		locks, mux := pawl.New(backend), http.NewServeMux()
+		t.Cleanup(func() { locks.Close() })
+		mux.Handle("POST /items/{item}/orders", SaleHandler(locks, db))
+		mux.Handle("POST /payments", CallbackHandler(locks, db))
+		s.backends, s.replicas = append(s.backends, backend), append(s.replicas, mux)
+	}
+	return s
+}
+
+func (s guideShop) post(replica int, target string) *httptest.ResponseRecorder {
+	w := httptest.NewRecorder()
+	s.replicas[replica].ServeHTTP(w, httptest.NewRequest("POST", target, nil))
+	return w
+}
+
+// postUntilServed repeats a request while it gets the status busy. It returns the status and the body.
+func (s guideShop) postUntilServed(replica int, target string, busy int) (string, error) {
+	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); {
+		if w := s.post(replica, target); w.Code != busy {
+			return strings.TrimSpace(fmt.Sprint(w.Code, " ", w.Body)), nil
+		}
+	}
+	return "", errors.New("still busy after a minute")
+}
+
+func (s guideShop) wantCount(t *testing.T, rows string, want int) {
+	t.Helper()
+	var got int
+	if err := s.db.QueryRow("SELECT COUNT(*) FROM " + rows).Scan(&got); err != nil {
+		t.Fatal(err)
+	} else if got != want {
+		t.Errorf("VIOLATION: %s: %d rows, want %d", rows, got, want)
+	}
+}
+
+func TestShopOfTheGuides(t *testing.T) {
+	for name, start := range map[string]func(*testing.T) guideShop{
+		"SQLite": func(t *testing.T) guideShop {
+			params := fromGuide(t, "fencing.md", `"file:shop\.db(\?[^"]+)"`)
+			return startGuideShop(t, "sqlite", "file:"+filepath.Join(t.TempDir(), "shop.db")+params)
+		},
+		"MariaDB": func(t *testing.T) guideShop {
+			params := fromGuide(t, "fencing.md", `\)/shop(\?[^"]+)"`)
+			return startGuideShop(t, "mysql", sqltest.StartMariaDB(t).DSN+params)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := start(t)
+			order := s.testSale(t)
+			s.testCallback(t, order)
+		})
+	}
+}
+
+// testSale sells the stock of 10, and returns the ID of the first order.
+func (s guideShop) testSale(t *testing.T) string {
+	first := s.post(0, "/items/1001/orders")
+	order, ok := strings.CutPrefix(first.Header().Get("Location"), "/orders/")
+	if !ok {
+		t.Fatalf("the first buyer got status %d and no order", first.Code)
+	}
+
+	results := crowd(func(replica int) (string, error) {
+		return s.postUntilServed(replica, "/items/1001/orders", http.StatusConflict)
+	})
+	if results["204"] != 9 || results["410 sold out"] != 91 {
+		t.Errorf("100 buyers of 9 pieces got %v", results)
+	}
+	s.wantCount(t, "orders", 10)
+	s.wantCount(t, "stock WHERE n = 0", 1)
+
+	if w := s.post(0, "/items/phone/orders"); w.Code != http.StatusNotFound {
+		t.Errorf("an item that is no number: status %d, want 404", w.Code)
+	}
+	return order
+}
+
+func (s guideShop) testCallback(t *testing.T, order string) {
+	callback := "/payments?payment=p1&order=" + order
+	results := crowd(func(replica int) (string, error) {
+		return s.postUntilServed(replica, callback, http.StatusServiceUnavailable)
+	})
+	if results["200 accepted"] != 100 {
+		t.Errorf("100 equal callbacks got %v", results)
+	}
+	s.wantCount(t, "payments", 1)
+	s.wantCount(t, "orders WHERE state = 'paid'", 1)
+
+	for target, want := range map[string]string{
+		"/payments?payment=p2&order=" + order: "200 refund due",
+		"/payments?payment=p3&order=unknown":  "200 refund due",
+		"/payments?order=" + order:            "400 payment and order are required",
+	} {
+		if got, err := s.postUntilServed(0, target, http.StatusServiceUnavailable); got != want {
+			t.Errorf("%s: got %q and %v, want %q", target, got, err, want)
+		}
+	}
+
+	s.backends[0].Break(errors.New("connection refused"))
+	if w := s.post(0, callback); w.Body.String() != "accepted\n" {
+		t.Errorf("a repeated callback in an outage got %q, want the stored result", w.Body)
+	}
+	if w := s.post(0, "/payments?payment=p4&order="+order); w.Code != http.StatusServiceUnavailable {
+		t.Errorf("a new callback in an outage: status %d, want 503", w.Code)
+	}
+	s.wantCount(t, "payments", 3)
+}
