@@ -79,7 +79,7 @@ var (
 	running = history.Run{Outcome: history.Running}
 )
 
-// The table of docs/guides/jobs.md follows this one and the next. The ticks are at the hours 3, 27, 51 and so on.
+// The tables of docs/reference/ticks.md follow this one and the next. The ticks are at the hours 3, 27, 51 and so on.
 func TestDecisions(t *testing.T) {
 	plain := Rules{Plan: daily(3), Attempts: 2}
 	periodic, skipping, jittered, retrying := plain, plain, plain, plain

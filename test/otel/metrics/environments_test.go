@@ -106,10 +106,10 @@ func TestDashboardSelectsAnEnvironmentInEveryQuery(t *testing.T) {
 	}
 }
 
-// rulesOfTheManual returns the name of a file with the sample rules of docs/operations/monitoring.md that have a text.
+// rulesOfTheManual returns the name of a file with the sample rules of docs/operations that contain the text with.
 func rulesOfTheManual(t *testing.T, with string) string {
 	rules := "groups:\n- name: samples\n  rules:\n"
-	page := readFile(t, "../../../docs/operations/monitoring.md")
+	page := readFile(t, "../../../docs/operations/monitoring.md") + readFile(t, "../../../docs/operations/repairing-jobs.md")
 	for _, m := range regexp.MustCompile("(?s)```yaml\n(.*?)```").FindAllStringSubmatch(page, -1) {
 		if !strings.Contains(m[1], with) {
 			continue
@@ -125,7 +125,7 @@ func rulesOfTheManual(t *testing.T, with string) string {
 	return file
 }
 
-// The sample rules of docs/operations/monitoring.md fire if production lacks a series that other environments have.
+// The sample rules of docs/operations fire if production lacks a series that other environments have.
 func TestAlertSamplesOfTheManual(t *testing.T) {
 	file := rulesOfTheManual(t, "")
 	for _, c := range []struct {
