@@ -22,8 +22,9 @@ type Job struct {
 	LastFailure *JobRun // the last run that has neither succeeded nor been interrupted, or nil
 
 	// Next is the next tick, or the zero time if the plan has ended. Its run starts up to Jitter later. If that time is
-	// long past and no run is in progress, no node is running the job. For a fixed period behind [Schedule.Try], Jitter
-	// is that period, because other schedulers count from their own start.
+	// long past and no run is in progress, no node is running the job. If the job has a fixed period and uses
+	// [Schedule.Try], Jitter is that period, because other schedulers count periods from the time at which they were
+	// started.
 	Next   time.Time
 	Jitter time.Duration
 
@@ -35,9 +36,9 @@ type Job struct {
 
 	Pause *JobPause // nil unless the job is paused
 
-	// Rerunnable is the last attempt of the latest tick if that has failed or was interrupted, or the tick if it was
-	// skipped. It is nil otherwise, during a pause, and if it was dismissed. [Job.RerunnableTicks] also has the earlier
-	// ticks.
+	// Rerunnable describes the latest tick if that tick has failed, was interrupted or was skipped. It is the tick's
+	// last attempt, or an entry with the outcome "skipped". It is nil for any other tick, during a pause, and if the
+	// tick was dismissed. [Job.RerunnableTicks] also has the earlier ticks.
 	Rerunnable     *JobRun
 	RerunRequested bool // a request to rerun the latest tick waits for a node
 
@@ -50,17 +51,19 @@ type Job struct {
 	stored *storedJob // a pointer, so that Job is comparable
 }
 
-// TickCounts counts the ticks of a job that wait for an operator or a node, including those that its lists leave out.
+// TickCounts counts the ticks of a job that wait for an operator or a node. The counts are complete, even where lists
+// such as [Job.OutstandingTicks] are not.
 type TickCounts struct {
 	Outstanding int // see [Job.OutstandingTicks]
-	Requested   int // their reruns wait for a node
+	Requested   int // the ticks whose requested rerun waits for a node
 
-	// Dropped is the number of further ticks, from FirstDropped to LastDropped, that were outstanding when the history had
-	// no more room. They cannot be rerun, and are counted until [Client.DismissTicks] is called for all ticks.
+	// Dropped is the number of outstanding ticks that the history has dropped because it had no more room. They lie
+	// between FirstDropped and LastDropped, and are not included in Outstanding. They cannot be rerun, and are counted
+	// until [Client.DismissTicks] is called for all ticks.
 	//
-	// The history has room for 100 outstanding ticks, and about 60 series of earlier ones. A series is any number of
-	// consecutive ticks with the same outcome and attempt, so ticks that fail and are skipped in turn need one each. Ticks
-	// without a regular pattern take more room: about 600 fit.
+	// The history has room for 100 outstanding ticks, and for about 60 series of earlier ones. A series is any number
+	// of consecutive ticks with the same outcome and attempt. So if ticks fail and are skipped in turn, each needs a
+	// series of its own. Of ticks without a regular pattern, about 600 fit.
 	Dropped                   int
 	FirstDropped, LastDropped time.Time
 }
@@ -71,13 +74,16 @@ type storedJob struct {
 	read time.Time
 }
 
-// OutstandingTicks returns the ticks that have failed, or were skipped although nobody chose that, the latest first. Each
-// stays outstanding until it succeeds or [Client.DismissTicks] dismisses it, also while its rerun is requested or running.
-// A tick that a pause or SkipMissed has skipped is not outstanding, and neither is a run that a node is going to take over.
-// Under [Schedule.RunTick] no node waits for that, so a run that has stopped is outstanding until a call takes it over.
+// OutstandingTicks returns the ticks that have failed, or were skipped although nobody chose that, the latest first. A
+// tick stays outstanding until it succeeds or [Client.DismissTicks] dismisses it, even while its rerun is requested or
+// running.
 //
-// Of more than 200 ticks it may return only a part, as [Job.RerunnableTicks] does, but never none. [Job.Ticks] has their
-// number, and [Job.AllOutstandingTicks] yields all.
+// A tick that a pause or SkipMissed has skipped is not outstanding. Nor is a tick that a node is going to take over.
+// With [Schedule.RunTick], no node waits to take a tick over, so the tick of a stopped run is outstanding until a call
+// does so.
+//
+// If there are more than 200 such ticks, the result may have only some of them, as that of [Job.RerunnableTicks] does.
+// It is never empty then. [Job.Ticks] has the full number, and [Job.AllOutstandingTicks] yields all.
 func (j Job) OutstandingTicks() []JobRun {
 	ticks := j.RerunnableTicks()
 	if j.Running != nil {
@@ -106,15 +112,18 @@ func (j Job) AllOutstandingTicks() iter.Seq[JobRun] {
 
 func latestFirst(a, b JobRun) int { return b.Tick.Compare(a.Tick) }
 
-// RerunnableTicks returns the ticks that [Client.RerunJob] accepts unless the job is paused, the latest first. Each is
-// shown by its last attempt, or as skipped. A tick that was interrupted has the outcome "failed" once no node is going to
-// take it over. One with the outcome "succeeded" has a request for its repeat.
+// RerunnableTicks returns the ticks that [Client.RerunJob] accepts while the job is not paused, the latest first. Each
+// entry is the last attempt of its tick, or has the outcome "skipped". A tick that was interrupted has the outcome
+// "failed" once no node is going to take it over. A tick that has succeeded is listed only if its repeat was requested.
+// Only the runs that are also in [Job.Recent] have their node and their error.
 //
-// A job remembers a tick for 30 further ticks and an hour, and an outstanding or a dismissed one until it has had no node
-// for 30 ticks. Of the others it has room for at least 30. It keeps the node and the error only of the runs in [Job.Recent].
+// A job remembers an outstanding or a dismissed tick for as long as the job has a node. Without any node, it remembers
+// such a tick for a week or for 30 ticks, whichever is longer. It remembers any other tick until 30 further ticks and
+// an hour have passed, and has room for at least 30 of those.
 //
-// The list has the latest 100 outstanding or dismissed ticks, and at least 100 earlier ones: first those with a request,
-// and then the oldest that are outstanding. [Job.RerunnableTick] also finds the rest.
+// The list has the latest 100 outstanding or dismissed ticks, and at least 100 earlier ones. Among the earlier ticks,
+// it prefers those with a request, and then the oldest that are outstanding. [Job.RerunnableTick] also finds the ticks
+// that the list leaves out.
 func (j Job) RerunnableTicks() []JobRun {
 	if j.stored == nil || j.stored.History.Caller == history.ByTry {
 		return nil
@@ -234,7 +243,7 @@ type JobRun struct {
 	Started  time.Time     // by the clock of its node
 	Duration time.Duration // 0 while it is running, and if its node has died
 	Node     string        // Options.Holder and the process ID
-	Attempt  int           // 1 for the first run of its tick; takeovers, retries and reruns count on
+	Attempt  int           // 1 for the first run of its tick; each takeover, retry and rerun adds one
 
 	// Outcome is [OutcomeSucceeded] or another constant of that group.
 	Outcome string
@@ -248,10 +257,11 @@ type JobRun struct {
 	SkipReason SkipReason
 
 	// Abandoned says that the function has outlasted its lock, as after [Options.MaxHold], and may still be executing.
-	// In a rerunnable tick it says that of any attempt.
+	// In the result of [Job.RerunnableTicks], it is set if that is true of any attempt of the tick.
 	Abandoned bool
 
-	// NextAttempt is from when a node takes this run over or retries it. It is zero if none will, or if one has.
+	// NextAttempt is the earliest time at which a node takes this run over or retries it. It is zero if no node is
+	// going to do that, or if one has already done so.
 	NextAttempt time.Time
 
 	// RerunRequested says that a request to repeat this attempt waits for a node. In Job.Running it says that the run

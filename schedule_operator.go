@@ -20,17 +20,24 @@ func (c *Client) PauseJob(ctx context.Context, name, by, reason string) error {
 	return c.scheduler().PauseJob(ctx, name, by, reason)
 }
 
-// ResumeJob ends the pause of the named schedule. A node then takes over a run that has stopped meanwhile. The ticks of
-// the pause stay skipped, but [Client.RerunJob] can run them. It returns [ErrNotHeld] if the job is not paused, and is otherwise like [Client.PauseJob].
+// ResumeJob ends the pause of the named schedule. If a run has stopped during the pause without finishing its tick, a
+// node then takes that tick over. The ticks that the pause has skipped stay skipped, but [Client.RerunJob] can run
+// them.
+//
+// ResumeJob returns [ErrNotHeld] if the job is not paused. Its other errors are those of [Client.PauseJob]. ctx bounds
+// the call.
 func (c *Client) ResumeJob(ctx context.Context, name string) error {
 	return c.scheduler().ResumeJob(ctx, name)
 }
 
-// DeleteJob deletes the history, the pause, the recorded time zone and any request for a rerun of a schedule that is no
-// longer in use. The history and the zone would otherwise expire about a week after its next tick, and the history not
-// before it has forgotten all ticks that can be rerun. The records of ticks stay, so no tick runs again under the same
-// plan. A node that still runs the job starts a new history, and records its own zone. DeleteJob returns [ErrNotHeld] if
-// there is nothing to delete. ctx bounds the call.
+// DeleteJob removes a schedule that is no longer in use. It deletes the job's history, its pause, its recorded time
+// zone and any request for a rerun. Without DeleteJob, the history and the zone expire about a week after the job's
+// next tick. The history lasts longer if it still remembers a tick that can be rerun.
+//
+// The records of finished ticks stay, so no tick runs again under the same plan. If a node still runs the job, that
+// node starts a new history, and records its own zone.
+//
+// DeleteJob returns [ErrNotHeld] if there is nothing to delete. ctx bounds the call.
 func (c *Client) DeleteJob(ctx context.Context, name string) error {
 	return c.scheduler().DeleteJob(ctx, name)
 }
@@ -38,41 +45,51 @@ func (c *Client) DeleteJob(ctx context.Context, name string) error {
 // TickSelection says which ticks of a job an action applies to. It needs either Tick or All.
 type TickSelection struct {
 	Tick time.Time
-	All  bool // every outstanding tick. DismissTicks also takes the other ticks with a request
+	All  bool // every outstanding tick. For DismissTicks, also every other tick whose rerun was requested
 
-	// Attempt limits the action to the ticks whose last attempt has this number, which is 0 for a skipped one. Default: any.
+	// Attempt limits the action to the ticks whose last attempt has this number. The number of a skipped tick is 0.
+	// Default: any attempt.
 	Attempt *int
 
-	// Succeeded lets RerunTicks run Tick again although it has succeeded, as after a bug. That happens once: a further
-	// call adds no run, unless Attempt names the attempt of the repeat.
+	// Succeeded lets RerunTicks repeat Tick although it has succeeded, for example after a bug. The tick is repeated
+	// only once, however often RerunTicks is called. To repeat it again, set Attempt to the attempt number of the last
+	// repeat.
 	Succeeded bool
 
-	// DryRun returns what the action would, and changes nothing.
+	// DryRun makes the call return its usual result without changing anything.
 	DryRun bool
 }
 
-// RerunJob is [Client.RerunTicks] for one tick of [Job.RerunnableTicks]. tick and attempt are those of that list, so any
-// number of requests for one failure give one run.
+// RerunJob is [Client.RerunTicks] for one tick of [Job.RerunnableTicks]. Pass the Tick and the Attempt of the entry in
+// that list. Because the request names the attempt, any number of requests for one failure give one run.
 func (c *Client) RerunJob(ctx context.Context, name string, tick time.Time, attempt int) error {
 	_, err := c.RerunTicks(ctx, name, TickSelection{Tick: tick, Attempt: &attempt})
 	return err
 }
 
-// RerunTicks requests one more run of the selected ticks of a job. It returns the last attempt of each, the oldest tick
-// first, and does not wait for those runs. [JobRun.RerunRequested] is set unless the tick needs no further request: it is
-// being run, or its repeat has happened. All selects any number of ticks, but the result lists only the latest 100 and at
-// least 100 earlier ones. It does not select the ticks that [TickCounts.Dropped] counts.
+// RerunTicks requests one more run of the selected ticks of a job, and does not wait for those runs. To repair all jobs
+// with a prefix, call it for each result of [Client.Jobs].
 //
-// To repair all jobs with a prefix, call it for each of [Client.Jobs].
+// It returns the last attempt of each selected tick, the oldest tick first. [JobRun.RerunRequested] is set in each,
+// unless the tick needs no request because it is running or has already been repeated. [TickSelection.All] selects any
+// number of ticks, but the result lists only the latest 100 and at least 100 earlier ones. All does not select the
+// ticks that [TickCounts.Dropped] counts.
 //
-// One node in [Schedule.Run] starts a rerun with the same [Tick] within about 10 s, or else when no tick is due and the
-// job's mutex is free. A call of [Schedule.RunTick] for that tick starts it too. A request lapses if no node serves it for
-// 30 ticks, or up to a day later while nodes keep rerunning earlier ticks. If the failed run is [JobRun.Abandoned] or has
-// died, it may still be executing, and the rerun may overlap it.
+// One node in [Schedule.Run] starts a rerun within about 10 s. If a tick is due or the job's mutex is held, the rerun
+// waits for that. A call of [Schedule.RunTick] for the tick starts the rerun too. In the rerun, [Tick] returns the
+// original tick. If the failed run is [JobRun.Abandoned] or has died, it may still be executing, and the rerun may
+// overlap it.
 //
-// RerunTicks returns [ErrNotHeld] if the job has no history, [ErrInvalid] with the reason if the job is paused or Tick
-// cannot be rerun, and [errors.ErrUnsupported] on a backend without a history. ctx bounds the call, which can be repeated
-// after any error.
+// A request expires if no node has started the rerun when 30 ticks have passed. It lasts up to a day longer while the
+// nodes are busy with reruns of earlier ticks.
+//
+// RerunTicks returns these errors:
+//
+//   - [ErrNotHeld] if the job has no history.
+//   - [ErrInvalid], with the reason, if the job is paused or the selected tick cannot be rerun.
+//   - [errors.ErrUnsupported] on a backend that keeps no history.
+//
+// ctx bounds the call, which can be repeated after any error.
 func (c *Client) RerunTicks(ctx context.Context, name string, s TickSelection) ([]JobRun, error) {
 	if s.Succeeded {
 		return c.changeTicks(ctx, name, scheduler.Repeat, s)
@@ -80,14 +97,15 @@ func (c *Client) RerunTicks(ctx context.Context, name string, s TickSelection) (
 	return c.changeTicks(ctx, name, scheduler.Rerun, s)
 }
 
-// DismissTicks withdraws the requests for the selected ticks whose reruns have not started, and accepts the loss of those
-// that are outstanding. No node retries a dismissed tick. It stays in [Job.RerunnableTicks], and can be rerun by its time.
-// If its last run was interrupted, a call of [Schedule.RunTick] for that tick takes it over even so. All without an Attempt
-// also dismisses the ticks that [TickCounts.Dropped] counts.
+// DismissTicks accepts the loss of the selected ticks that are outstanding. It also withdraws the requests for their
+// reruns, unless those have started. With All and without an Attempt, it also dismisses the ticks that
+// [TickCounts.Dropped] counts. It works during a pause too, and stops no run.
 //
-// DismissTicks also works during a pause, and stops no run. It returns what [Client.RerunTicks] does, and fails likewise.
-// If a node has started a tick during the call, the result shows that run instead of a dismissal. It may take 4 s to
-// learn that.
+// No node retries a dismissed tick. The tick stays in [Job.RerunnableTicks], and can still be rerun by its time. If its
+// last run was interrupted, a call of [Schedule.RunTick] for that tick takes it over despite the dismissal.
+//
+// The result and the errors are like those of [Client.RerunTicks]. If a node has started a tick during the call, the
+// result shows that run instead of a dismissal. The call may take 4 s to learn about such a run.
 func (c *Client) DismissTicks(ctx context.Context, name string, s TickSelection) ([]JobRun, error) {
 	return c.changeTicks(ctx, name, scheduler.Dismiss, s)
 }

@@ -17,21 +17,24 @@ import (
 
 // ScheduleOptions change how ticks are treated. The zero value is the default.
 type ScheduleOptions struct {
-	// Jitter makes each node wait for a random part of this duration after a tick, and the job is overdue that much
-	// later. RunTick does not wait, so set it there to the random delay of the other scheduler. Default: none.
+	// Jitter makes each node wait after a tick for a random time, up to this duration. The job then counts as overdue
+	// that much later. RunTick does not wait for Jitter. If its scheduler adds a random delay, set Jitter to the
+	// longest such delay. Default: none.
 	Jitter time.Duration
-	// SkipMissed skips a tick if no node is running from its time to the end of its Jitter, or if an earlier run is
-	// under way. Default: the latest such tick is run late.
+	// SkipMissed skips a tick instead of running it late. That applies if no node is up between the tick and the end of
+	// its Jitter, or if an earlier run is still in progress. Default: the latest such tick is run late.
 	SkipMissed bool
-	// Attempts is how often a tick is started if its nodes die or lose the lock during the run. After that it counts as
-	// failed. A run that an orderly shutdown interrupts uses no attempt. Default: 2.
+	// Attempts is how often a tick is started if its nodes die or lose the lock during the run. After the last attempt,
+	// the tick has failed. A run that an orderly shutdown interrupts does not count as an attempt. Default: 2.
 	Attempts int
-	// Grace is how long the context of a running job outlives that of Run. The job's lock is renewed meanwhile. Its
-	// loss, or the end of a lease that the context of Run carries, still cancels the job at once. Default: none.
+	// Grace is how long a running job may continue after the context of Run has ended. The job's lock is renewed
+	// meanwhile. The job's context is still cancelled at once if that lock is lost, or if a lease ends that the context
+	// of Run carries. Default: none.
 	Grace time.Duration
-	// Retries is how often a tick is run again after the function has returned an error. A takeover counts as one. There
-	// is no retry after a panic or Options.MaxHold, during a pause, or once the next tick is due. Try ignores it, and a
-	// backend without a history returns errors.ErrUnsupported. Default: none.
+	// Retries is how often a tick is run again after the function has returned an error. If another node takes the tick
+	// over, that uses one of the retries. There is no retry after a panic, after Options.MaxHold has passed, during a
+	// pause, or once the next tick is due. Try ignores Retries. On a backend that keeps no history, Retries causes
+	// errors.ErrUnsupported. Default: none.
 	Retries int
 	// RetryDelay is the time between a failure and the first retry. It doubles with each attempt, until it reaches an
 	// hour. Default: 10 s in Run, and none in RunTick.
