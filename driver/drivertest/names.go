@@ -51,6 +51,50 @@ var nameRules = []Rule{
 		},
 	},
 	{
+		Name:     "each has its own response",
+		Sentence: "Requests for different names that are sent together are each granted or refused as they would be alone.",
+		each:     []driver.Kind{driver.Exclusive},
+		check: func(c *run) {
+			d1, d2 := c.pair()
+			c.enter(d1).mustAcquire().release() // A driver may merge requests only once it has connected.
+
+			// A third of the names are new, a third have been used, and a third are held.
+			var earlier, requests [12]*contender
+			for i := range requests {
+				name := named(c.freshName())
+				if i%3 > 0 {
+					earlier[i] = c.enter(d2, name).mustAcquire()
+				}
+				if i%3 == 1 {
+					earlier[i].release()
+				}
+				requests[i] = c.enter(d1, name)
+			}
+
+			var errs [len(requests)]error
+			var wg sync.WaitGroup
+			for i, a := range requests {
+				wg.Go(func() { errs[i] = a.try(1) })
+			}
+			wg.Wait()
+
+			for i, a := range requests {
+				switch isHeld := i%3 == 2; {
+				case isHeld && errors.Is(errs[i], driver.ErrHeld):
+					earlier[i].mustHold()
+				case isHeld && errs[i] == nil:
+					c.failf(violation+"%s was granted although the name is held", a.what())
+				case errs[i] != nil:
+					c.failf("%s got: %s", a.what(), describe(errs[i]))
+				case earlier[i] != nil && a.grant.Token <= earlier[i].grant.Token && a.grant.Token != 0:
+					c.failf(violation+"%s got the token %d after %d", a.what(), a.grant.Token, earlier[i].grant.Token)
+				default:
+					a.mustHold()
+				}
+			}
+		},
+	},
+	{
 		Name: "one family at a time",
 		Sentence: "A name in use as another family is a *MismatchError, the request changes nothing, " +
 			"and what it says is right or left out.",

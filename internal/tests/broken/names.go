@@ -36,6 +36,27 @@ var nameMutants = []Mutant{
 	}),
 	misnamed("unescapes percent signs", func(name string) string { return strings.ReplaceAll(name, "%2F", "/") }),
 	{
+		Rule: "names/each has its own response", Fault: "gives all requests of a batch the response to the first",
+		hooks: func() hooks {
+			var mu sync.Mutex
+			var first func() (driver.Grant, error) // of the batch that is gathering
+			return hooks{try: func(p *place, ctx context.Context, span int) (driver.Grant, error) {
+				mu.Lock()
+				if first == nil {
+					first = sync.OnceValues(func() (driver.Grant, error) { return p.Place.Try(ctx, span) })
+				}
+				respond := first
+				mu.Unlock()
+
+				time.Sleep(time.Millisecond)
+				mu.Lock()
+				first = nil
+				mu.Unlock()
+				return respond()
+			}}
+		},
+	},
+	{
 		Rule: "names/one family at a time", Fault: "keeps each family under a key of its own",
 		hooks: func() hooks {
 			return hooks{rename: func(h driver.Hold) string { return h.Name + "\x00" + h.Kind.Family().String() }}
