@@ -85,28 +85,38 @@ SELECT {fields}, l.state FROM {header} LEFT JOIN {lock} AS l ON l.k IN ($1);
 -- The same without a derived table, which takes a fifth of the time. It returns nothing if the state table is empty.
 SELECT {fields}, l.state FROM {state} AS s LEFT JOIN {lock} AS l ON l.k IN ($1) WHERE s.one = 1;
 
+-- name: may_insert
+-- The conditions for a grant that do not depend on the name's row: the state row s, the deadline $8 and the session.
+s.one = 1 AND s.version = 2 AND {now} BETWEEN s.floor + 1 AND $8 AND {writable}
+	AND LOCATE('SIMULTANEOUS', @@sql_mode) = 0
+
+-- name: has_no_queue
+-- Whether a row has neither waiters nor a reservation.
+(state = '{}' OR LEFT(state, 10) = '{"holds":[' AND LOCATE('"line":[', state) = 0)
+
+-- name: duplicate_is_free
+until <= VALUES(changed) AND last < VALUES(changed) AND {has_no_queue}
+
+-- name: follow_rev
+-- The other assignments of an upsert, whose first has set the revision $3 if it grants the row. They see its result, except
+-- in the SQL mode that may_insert refuses.
+kind = IF(rev = $3, $4, kind), lim = IF(rev = $3, $5, lim), last = IF(rev = $3, VALUES(last), last),
+	until = IF(rev = $3, VALUES(until), until), changed = IF(rev = $3, VALUES(changed), changed),
+	state = IF(rev = $3, VALUES(state), state)
+
 -- name: acquire
 -- Grants a free name ($1 key, $2 name, $3 rev, $4 kind, $5 limit, $6 further tokens, $7 TTL, $8 deadline, $9 to $11 the
--- constant parts of the state). The token is the current time, which LAST_INSERT_ID reports; 0 means not granted. The
--- first assignment decides, and the others see its result, except in one SQL mode of MariaDB.
+-- constant parts of the state). The token is the current time, which LAST_INSERT_ID reports; 0 means not granted.
 {nowait} INSERT INTO {lock} (k, name, rev, kind, lim, last, until, changed, state)
 SELECT $1, $2, $3, $4, $5, {now} + $6, {now} + $7, LAST_INSERT_ID({now}),
 	CONCAT($9, {now}, ',"top":', {now} + $6, $10, {now} + $7, ',"since":', {now}, $11)
-FROM {state} AS s
-WHERE s.one = 1 AND s.version = 2 AND s.floor < {now} AND {now} <= $8 AND {writable}
-	AND LOCATE('SIMULTANEOUS', @@sql_mode) = 0 {skip_locked}
-ON DUPLICATE KEY UPDATE
-	rev = IF(LAST_INSERT_ID(IF(until <= VALUES(changed) AND last < VALUES(changed)
-		AND (state = '{}' OR LEFT(state, 10) = '{"holds":[' AND LOCATE('"line":[', state) = 0),
-		VALUES(changed), 0)) > 0, $3, rev),
-	kind = IF(rev = $3, $4, kind), lim = IF(rev = $3, $5, lim), last = IF(rev = $3, VALUES(last), last),
-	until = IF(rev = $3, VALUES(until), until), changed = IF(rev = $3, VALUES(changed), changed),
-	state = IF(rev = $3, VALUES(state), state);
+FROM {state} AS s WHERE {may_insert} {skip_locked}
+ON DUPLICATE KEY UPDATE rev = IF(LAST_INSERT_ID(IF({duplicate_is_free}, VALUES(changed), 0)) > 0, $3, rev), {follow_rev};
 
 -- name: reacquirable
 -- Whether a row is free, and the deadline $8 has not passed. The floor is NULL if the tables have another layout.
 {now} BETWEEN GREATEST(until - 1, last, (SELECT floor FROM {state} WHERE one = 1 AND version = 2 {skip_locked})) + 1 AND $8
-	AND (state = '{}' OR LEFT(state, 10) = '{"holds":[' AND LOCATE('"line":[', state) = 0) AND {writable}
+	AND {has_no_queue} AND {writable}
 
 -- name: granted_state
 -- The column state, from the token on.
@@ -130,6 +140,17 @@ WHERE {selected} AND {reacquirable};
 	kind = $4, lim = $5, last = {now} + $6, until = {now} + $7, changed = {now},
 	state = CONCAT(ELT(FIELD(k, $1), $2), {granted_state})
 WHERE {selected} AND {reacquirable} AND {now} >= $8 - 2147483647;
+
+-- name: upsert
+-- The same, but it also inserts the rows that are missing. It is only for MariaDB. $11 has the positions in the lists. Each
+-- row sets its bit of the mask, and a duplicate that is not free clears it again. The bits beyond the lists mean nothing.
+{nowait} INSERT INTO {lock} (k, name, rev, kind, lim, last, until, changed, state)
+SELECT ELT(v.i, $1), ELT(v.i, $1),
+	IF(LAST_INSERT_ID(({now} & 2147483647) << 32 | LAST_INSERT_ID() & 4294967295 | 1 << v.i - 1), $3, $3),
+	$4, $5, {now} + $6, {now} + $7, {now}, CONCAT(ELT(v.i, $2), {granted_state})
+FROM {state} AS s, ($11) AS v WHERE {may_insert} AND {now} >= $8 - 2147483647
+ON DUPLICATE KEY UPDATE
+	rev = IF({duplicate_is_free}, $3, IF(LAST_INSERT_ID(LAST_INSERT_ID() & ~(1 << FIELD(k, $1) - 1)), rev, rev)), {follow_rev};
 
 -- name: released
 -- The columns of a row without its only hold. The queue stays as it is.

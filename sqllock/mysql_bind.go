@@ -77,6 +77,8 @@ func (b *binding) appendValue(out []byte, value any) []byte {
 		return appendList(out, v, b.appendBytes)
 	case []*write:
 		return b.appendRows(out, v)
+	case positions:
+		return v.appendTable(out)
 	}
 	panic(fmt.Sprintf("sqllock: no SQL literal for %T", value)) // The types of all arguments are fixed in this package.
 }
@@ -141,6 +143,17 @@ func (b *binding) appendRows(out []byte, writes []*write) []byte {
 		} else {
 			out = appendInt(append(out, ", "...), int64(1)<<i)
 		}
+	}
+	return out
+}
+
+// positions is a derived table whose column i has the numbers from 1 to this one.
+type positions int64
+
+func (n positions) appendTable(out []byte) []byte {
+	out = append(out, "SELECT 1 AS i"...)
+	for i := int64(2); i <= int64(n); i++ {
+		out = appendInt(append(out, " UNION ALL SELECT "...), i)
 	}
 	return out
 }

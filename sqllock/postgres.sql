@@ -117,25 +117,41 @@ LEFT JOIN LATERAL (
 	WHERE m.mask >> (v.i::int - 1) & 1 = 0 OFFSET 0
 ) AS l ON TRUE
 
+-- name: merged_grant
+-- The columns of a row that is granted to the position v.i, from the revision on.
+$3::bigint, $4::int, $5::bigint, c.now + $6::bigint, c.now + $7::bigint, c.now,
+	concat(($2::text[])[v.i], c.now, ',"top":', c.now + $6::bigint, $9::text, c.now + $7::bigint, ',"since":', c.now, $10::text)
+
+-- name: may_grant_merged
+c.now <= $8::bigint AND c.now > (SELECT floor FROM {state} WHERE one = 1 AND version = 2) AND {same_tables} AND {durable}
+
+-- name: grant_free_rows
+UPDATE {lock} AS l SET (rev, kind, lim, last, until, changed, state) = ({merged_grant})
+FROM c, {merged_keys}, LATERAL (
+	SELECT k FROM {lock} WHERE k = v.k AND until <= c.now AND last < c.now
+		AND (state = '{}' OR substr(state, 1, 10) = '{"holds":[' AND strpos(state, '"line":[') = 0)
+	FOR UPDATE SKIP LOCKED
+) AS f
+WHERE l.k = f.k AND {may_grant_merged}
+RETURNING v.i
+
 -- name: reacquire
 -- Grants those of the rows $1 that are free ($2 the beginnings of their states, $3 rev, $4 kind, $5 limit, $6 further
 -- tokens, $7 TTL, $8 deadline, $9 and $10 the other constant parts of the state). The token is the current time.
-WITH c AS (
-	SELECT {now} AS now
-), w AS (
-	UPDATE {lock} AS l SET rev = $3::bigint, kind = $4::int, lim = $5::bigint, last = c.now + $6::bigint,
-		until = c.now + $7::bigint, changed = c.now,
-		state = concat(($2::text[])[v.i], c.now, ',"top":', c.now + $6::bigint, $9::text, c.now + $7::bigint,
-			',"since":', c.now, $10::text)
-	FROM c, {merged_keys}, LATERAL (
-		SELECT k FROM {lock} WHERE k = v.k AND until <= c.now AND last < c.now
-			AND (state = '{}' OR substr(state, 1, 10) = '{"holds":[' AND strpos(state, '"line":[') = 0)
-		FOR UPDATE SKIP LOCKED
-	) AS f
-	WHERE l.k = f.k AND c.now <= $8::bigint AND c.now > (SELECT floor FROM {state} WHERE one = 1 AND version = 2)
-		AND {same_tables} AND {durable}
-	RETURNING v.i
-)
+WITH c AS (SELECT {now} AS now), w AS ({grant_free_rows})
+{merged_result};
+
+-- name: upsert
+-- The same, but it also inserts the rows that are missing. An insert waits for an uncommitted row with its key. So the
+-- inserts come first and in the order of their keys, and two of these statements cannot deadlock.
+WITH c AS (SELECT {now} AS now), inserted AS (
+	INSERT INTO {lock} (k, name, rev, kind, lim, last, until, changed, state)
+	SELECT v.k, v.k, {merged_grant} FROM c, {merged_keys}
+	WHERE (SELECT rev FROM {lock} WHERE k = v.k) IS NULL AND {may_grant_merged} ORDER BY v.k
+	ON CONFLICT (k) DO NOTHING RETURNING array_position($1::bytea[], k) AS i
+), updated AS (
+	{grant_free_rows}
+), w AS (SELECT i FROM inserted UNION ALL SELECT i FROM updated)
 {merged_result};
 
 -- name: release

@@ -8,18 +8,18 @@ package sqllock
 type shortcut uint16
 
 const (
-	cachedWrite      shortcut = 1 << iota // shortcut_cache.go: no read before the write of a row that is known
-	fastAcquire                           // shortcut_fastpath.go: no read before the acquisition of a free name
-	returnedRow                           // shortcut_conflict.go: no read after a conflict, on PostgreSQL
-	handoverPrefix                        // shortcut_conflict.go: no conflict between a handover and the rest of the queue
-	appendedWaiter                        // shortcut_join.go: no conflict between those who join a long queue
-	soleRelease                           // shortcut_solerelease.go: a small statement for the release of a row's only hold
-	renewalExtension                      // shortcut_conflict.go: no second conflict for a renewal
-	rowWait                               // busy_rowwait.go, busy_reservation.go: no long series of conflicts for any request
-	assumedLiveness                       // wait_heartbeat.go: no read of heartbeats before joining an active queue
-	unflushedRelease                      // postgres.go: no wait for the disk after a release, on PostgreSQL
-	reacquisition                         // shortcut_fastpath.go: no upsert for a mutex that this driver has just released
-	mergeReady                            // shortcut_merge.go: one statement for requests that are ready at the same moment
+	cachedWrite       shortcut = 1 << iota // shortcut_cache.go: no read before the write of a row that is known
+	fastAcquire                            // shortcut_fastpath.go: no read before the acquisition of a free name
+	returnedRow                            // shortcut_conflict.go: no read after a conflict, on PostgreSQL
+	handoverPrefix                         // shortcut_conflict.go: no conflict between a handover and the rest of the queue
+	appendedWaiter                         // shortcut_join.go: no conflict between those who join a long queue
+	soleRelease                            // shortcut_solerelease.go: a small statement for the release of a row's only hold
+	renewalExtension                       // shortcut_conflict.go: no second conflict for a renewal
+	rowWait                                // busy_rowwait.go, busy_reservation.go: no long series of conflicts for any request
+	assumedLiveness                        // wait_heartbeat.go: no read of heartbeats before joining an active queue
+	unflushedRelease                       // postgres.go: no wait for the disk after a release, on PostgreSQL
+	mergedAcquisition                      // shortcut_fastpath.go: one statement for the acquisitions of several free mutexes
+	mergeReady                             // shortcut_merge.go: one statement for requests that are ready at the same moment
 )
 
 // uses reports whether a shortcut is on. Only tests turn one off.

@@ -11,8 +11,8 @@ import (
 	"github.com/pawl-lock/pawl/sqllock/internal/statejson"
 )
 
-// This file acquires a free name with one statement and no read: an upsert for any name, or an update that names share
-// which this driver has just freed. Neither checks a revision, so a barrier stops one that arrives late.
+// This file acquires a free name with one statement and no read, which several mutexes can share. The statement checks no
+// revision, so a barrier stops one that arrives late.
 
 // acquisition is the arguments of the statement that grants a free name.
 type acquisition struct {
@@ -160,50 +160,57 @@ func (f *freedRows) remove(name string) (recent bool) {
 	return ok && time.Since(at) < retention/2
 }
 
-// allowReacquire marks the Try of a mutex for [step.reacquire], if this driver has just freed its row and has not seen
-// it in use since.
-func (d *Driver) allowReacquire(r *request, want *driver.Request, span int) {
-	if !d.uses(reacquisition) || !r.mayUseFastPath || want.Kind != driver.Exclusive {
+// allowMergedAcquire gives the Try of a mutex its [mergeKey], unless this driver has seen the name in use.
+func (d *Driver) allowMergedAcquire(r *request, want *driver.Request, span int) {
+	if !d.uses(mergedAcquisition) || !r.mayUseFastPath || want.Kind != driver.Exclusive || len(r.name) > maxPlainKey {
 		return
 	}
-	recent := d.freed.remove(r.name)
-	if recent && d.cache.peek(r.name) == nil {
-		r.holdID = want.ID
-		r.mergeKey = mergeKey{mergedAcquire, want.TTL, span, want.Limit, want.Permits, want.Who}
+	r.mayLackRow = !d.freed.remove(r.name)
+	if d.cache.peek(r.name) != nil {
+		return
 	}
+	if server := d.server.Load(); r.mayLackRow && (server == nil || !server.dialect.mergesUpserts()) {
+		return
+	}
+	r.holdID = want.ID
+	r.mergeKey = mergeKey{mergedAcquire, want.TTL, span, want.Limit, want.Permits, want.Who}
 }
 
-// reacquisitions is the arguments of the statement that grants free rows. Their holds differ only in the ID.
-type reacquisitions struct {
+// acquisitions is the arguments of a statement that grants several free names. Their holds differ only in the ID.
+type acquisitions struct {
 	acquisition // of the first
 	keys        [][]byte
 	heads       []string // of the column state, up to the token
+	inserts     bool     // some of the names may have no row
 }
 
 // args returns the arguments that follow the keys and the heads.
-func (a reacquisitions) args() []any {
+func (a acquisitions) args() []any {
 	h := a.Holds[0]
 	_, middle, tail := a.cutState()
 	return []any{a.rev, int64(a.Kind), int64(a.Limit), h.Top - h.Token, h.Until - h.Since, a.deadline, middle, tail}
 }
 
-// reacquire is a shortcut: the fast path for names that have a row. It inserts nothing, so its statement never waits
-// for a locked row, and can serve several names.
+// acquireMerged is a shortcut: the fast path for several names. If this driver has just freed all of them, the statement
+// only updates rows, which costs the server less. Otherwise it also inserts the rows that are missing.
 //
 // The conditions for a grant are those of [step.tryFastAcquire], and so is the [barrier]. It does not matter who has used
-// a name in between. One that is not free, or has no row any more, has a conflict, and the plain path follows.
-func (s *step) reacquire(ctx context.Context) {
+// a name in between. One that the statement does not grant has a conflict, and the plain path follows.
+func (s *step) acquireMerged(ctx context.Context) {
 	first, ok := s.acquisition(s.requests[0])
 	if !ok {
 		return
 	}
+
 	n := len(s.requests)
-	a := reacquisitions{first, make([][]byte, n), make([]string, n)}
+	a := acquisitions{acquisition: first, keys: make([][]byte, n), heads: make([]string, n)}
 	for i, r := range s.requests {
 		a.keys[i] = keyOf(r.name)
 		a.heads[i] = string(statejson.EncodeHead(driver.Exclusive, r.holdID))
+		a.inserts = a.inserts || r.mayLackRow
 	}
-	response := s.conn.dialect.reacquire(ctx, s.conn, a)
+
+	response := s.conn.dialect.acquireMerged(ctx, s.conn, a)
 	s.returned = response.current
 	for i, r := range s.requests {
 		r.result = response.resultOf(i)

@@ -23,8 +23,8 @@ const (
 // mergeKey is for a shortcut: requests that are ready at the same moment, and have the same key, share a statement even
 // if each could have a connection of its own. None of them waits for a response to do so.
 //
-// Only requests that need one statement, alone or together, and that never wait for a locked row have a key: see
-// shortcut_fastpath.go and shortcut_solerelease.go. The zero value merges with nothing.
+// Only requests that need one statement, alone or together, and that wait for no existing row that is locked have a key:
+// see shortcut_fastpath.go and shortcut_solerelease.go. The zero value merges with nothing.
 type mergeKey struct {
 	statement mergedStatement
 
@@ -153,8 +153,10 @@ func (s *step) mergedStatement() mergedStatement {
 	if len(s.requests) > maxMerged || repeatsName || keysDiffer {
 		return notMerged
 	}
-	if key.statement == mergedAcquire && len(s.requests) == 1 && s.driver.kind == PostgreSQL {
-		return notMerged // For one row the upsert is no slower.
+	if key.statement == mergedAcquire && len(s.requests) == 1 {
+		if s.requests[0].mayLackRow || s.driver.kind == PostgreSQL {
+			return notMerged // For one row, [step.tryFastAcquire] is no slower.
+		}
 	}
 	return key.statement
 }

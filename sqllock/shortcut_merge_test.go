@@ -14,34 +14,61 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/state"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/sqllock/internal/statejson"
+	"github.com/pawl-lock/pawl/sqllock/sqltest"
+)
+
+// rowHistory is what has happened to a name before its acquisition.
+type rowHistory string
+
+const (
+	freedByDriver rowHistory = "FreedByTheDriver" // for the statement reacquire
+	freedByOther  rowHistory = "FreedByAnother"   // for the update of the statement upsert
+	neverUsed     rowHistory = "NewNames"         // for its insert
 )
 
 func testMerged(t *testing.T, db database) {
 	other := openTable(t, db.URL, "pawl_lock")
+	own := []rowHistory{freedByDriver}
+	withRow := []rowHistory{freedByDriver, freedByOther}
+	all := []rowHistory{freedByDriver, freedByOther, neverUsed}
+	if db.kind == MySQL && sqltest.UsesMySQL() {
+		withRow, all = own, own
+	}
+	waitingInserts := map[Dialect][]rowHistory{PostgreSQL: {neverUsed}}[db.kind]
+
 	for _, c := range []struct {
-		name string
-		run  func(*merger)
+		name      string
+		histories []rowHistory
+		run       func(*merger)
 	}{
-		{"OneStatementServesAll", (*merger).oneStatementServesAll},
-		{"OnlyFreeRowsAreGranted", (*merger).onlyFreeRowsAreGranted},
-		{"OnlyTheCachedHoldsAreReleased", (*merger).onlyTheCachedHoldsAreReleased},
-		{"ReleaseOfAMinimumHoldLeavesALaterHold", (*merger).releaseOfAMinimumHoldLeavesALaterHold},
-		{"LockedRowDelaysNoOther", (*merger).lockedRowDelaysNoOther},
-		{"ConflictDelaysNoOther", (*merger).conflictDelaysNoOther},
-		{"CancellationFailsNoOther", (*merger).cancellationFailsNoOther},
-		{"InterruptionIsNoCancellation", (*merger).interruptionIsNoCancellation},
-		{"LeaveStopsADelayedStatement", (*merger).leaveStopsADelayedStatement},
-		{"StateRowIsChecked", (*merger).stateRowIsChecked},
+		{"OneStatementServesAll", all, (*merger).oneStatementServesAll},
+		{"OnlyFreeRowsAreGranted", withRow, (*merger).onlyFreeRowsAreGranted},
+		{"OnlyTheCachedHoldsAreReleased", all, (*merger).onlyTheCachedHoldsAreReleased},
+		{"ReleaseOfAMinimumHoldLeavesALaterHold", own, (*merger).releaseOfAMinimumHoldLeavesALaterHold},
+		{"LockedRowDelaysNoOther", withRow, (*merger).lockedRowDelaysNoOther},
+		{"ConflictDelaysNoOther", own, (*merger).conflictDelaysNoOther},
+		{"CancellationFailsNoOther", all, (*merger).cancellationFailsNoOther},
+		{"InterruptionIsNoCancellation", all, (*merger).interruptionIsNoCancellation},
+		{"LeaveStopsADelayedStatement", all, (*merger).leaveStopsADelayedStatement},
+		{"NothingIsGrantedAfterTheDeadline", all, (*merger).nothingIsGrantedAfterTheDeadline},
+		{"InsertsCannotDeadlock", waitingInserts, (*merger).insertsCannotDeadlock},
+		{"StateRowIsChecked", all, (*merger).stateRowIsChecked},
+		{"UnknownNamesThatMayMerge", own, (*merger).unknownNamesThatMayMerge},
 	} {
-		t.Run(c.name, func(t *testing.T) {
-			m := &merger{t: t, db: db, d: db.intercepted(t, 0), other: other}
-			m.d.life.Context = intercept(m.d.life.Context, m.beforeStatement)
-			m.d.cleanup.runner.Postpone(never) // It would send statements of its own.
-			disable(&m.d.holdMonitor.worker)   // No listener starts, so the cache stays as it is.
-			c.run(m)
-		})
+		for _, history := range c.histories {
+			t.Run(c.name+"/"+string(history), func(t *testing.T) {
+				m := &merger{t: t, db: db, d: db.intercepted(t, 0), other: other, history: history}
+				m.d.life.Context = intercept(m.d.life.Context, m.beforeStatement)
+				m.d.cleanup.runner.Postpone(never) // It would send statements of its own.
+				disable(&m.d.holdMonitor.worker)   // No listener starts, so the cache stays as it is.
+
+				release(t, m.d, acquire(t, m.d, mutex(rand.Text()))) // Before the handshake, the product is not known.
+				c.run(m)
+			})
+		}
 	}
 }
 
@@ -50,6 +77,7 @@ type merger struct {
 	t        *testing.T
 	db       database
 	d, other *Driver
+	history  rowHistory // of the names of [merger.free]
 	hook     atomic.Pointer[func(statement) error]
 	merged   atomic.Int32 // statements that serve several names
 }
@@ -71,11 +99,16 @@ func (m *merger) beforeStatement(s statement) error {
 // intercept calls f before each further statement of the driver.
 func (m *merger) intercept(f func(statement) error) { m.hook.Store(&f) }
 
-// freed returns requests for n names that the driver has just released. Their texts need escapes.
-func (m *merger) freed(n int) (requests []driver.Request) {
+// free returns requests for n names that nobody holds. Their texts need escapes.
+func (m *merger) free(n int) (requests []driver.Request) {
 	for range n {
 		name := rand.Text() + "\"\\,\x00\xff}"
-		release(m.t, m.d, acquire(m.t, m.d, mutex(name)))
+		switch m.history {
+		case freedByDriver:
+			release(m.t, m.d, acquire(m.t, m.d, mutex(name)))
+		case freedByOther:
+			release(m.t, m.other, acquire(m.t, m.other, mutex(name)))
+		}
 		r := mutex(name)
 		r.ID += `"\,<}`
 		r.Who.Note = `"line":[ é,"top":`
@@ -176,7 +209,7 @@ func (m *merger) exec(text string) {
 }
 
 func (m *merger) oneStatementServesAll() {
-	requests := m.freed(maxMerged)
+	requests := m.free(maxMerged)
 	var statements atomic.Int32
 	m.intercept(func(s statement) error {
 		if s.writes() {
@@ -210,10 +243,10 @@ func (m *merger) oneStatementServesAll() {
 }
 
 func (m *merger) onlyFreeRowsAreGranted() {
-	requests := m.freed(6)
+	requests := m.free(6)
 	held, reserved, ahead, deleted, used := requests[0].Name, requests[1].Name, requests[2].Name, requests[3].Name,
 		requests[4].Name
-	acquire(m.t, m.other, mutex(held))
+	holder := acquire(m.t, m.other, mutex(held))
 
 	m.exec(fmt.Sprintf(`UPDATE pawl_lock SET kind = 1, state = '{"line":[{"id":"w","process":"%s","kind":1,`+
 		`"permits":1,"turn":60000000}]}'`, m.d.process) + m.where(reserved))
@@ -225,6 +258,9 @@ func (m *merger) onlyFreeRowsAreGranted() {
 	release(m.t, m.other, between)
 
 	m.want(m.tryAll(requests), driver.ErrHeld, driver.ErrHeld)
+	if got := m.row(held); got.Find(holder) == nil || got.Last != holder.Token || got.End() <= time.Now().UnixMicro() {
+		m.t.Errorf("VIOLATION: token %d is held, and after a refusal the row is %+v", holder.Token, got)
+	}
 	if requests[2].Token <= future || requests[4].Token <= between.Token {
 		m.t.Errorf("VIOLATION: token %d after %d, and %d after %d", requests[2].Token, future, requests[4].Token,
 			between.Token)
@@ -237,7 +273,7 @@ func (m *merger) onlyFreeRowsAreGranted() {
 }
 
 func (m *merger) onlyTheCachedHoldsAreReleased() {
-	requests := m.freed(4)
+	requests := m.free(4)
 	m.want(m.tryAll(requests))
 	replaced, raised, wanted := requests[0], requests[1], requests[2]
 	release(m.t, m.other, replaced.Hold)
@@ -266,7 +302,7 @@ func (m *merger) onlyTheCachedHoldsAreReleased() {
 // A minimum hold has returned its unused token. While tokens are ahead of the clock, the next grant takes exactly that
 // one, and the row's last token is again the last that the minimum hold had reserved.
 func (m *merger) releaseOfAMinimumHoldLeavesALaterHold() {
-	ctx, name := m.t.Context(), m.freed(1)[0].Name
+	ctx, name := m.t.Context(), m.free(1)[0].Name
 	permits := func(n int) driver.Request {
 		r := mutex(name)
 		r.Kind, r.Limit, r.Permits = driver.Permits, 2, n
@@ -297,7 +333,7 @@ func (m *merger) releaseOfAMinimumHoldLeavesALaterHold() {
 }
 
 func (m *merger) lockedRowDelaysNoOther() {
-	requests := m.freed(3)
+	requests := m.free(3)
 	tx, err := m.other.db.Begin()
 	if err != nil {
 		m.t.Fatal(err)
@@ -320,8 +356,22 @@ func (m *merger) lockedRowDelaysNoOther() {
 	}))
 }
 
+// The statement upsert has no column for a name that differs from its key, and on MySQL it would wait for a locked row.
+func (m *merger) unknownNamesThatMayMerge() {
+	upserts := m.db.kind == PostgreSQL || !sqltest.UsesMySQL()
+	for length, want := range map[int]bool{maxPlainKey: upserts, maxPlainKey + 1: false} {
+		name := strings.Repeat("n", length)
+		r, request := m.d.newRequest(name, nil), mutex(name)
+		r.mayUseFastPath = true
+		m.d.allowMergedAcquire(r, &request, 1)
+		if r.mergeable() != want {
+			m.t.Errorf("a new name of %d bytes may be merged: %t, want %t", length, r.mergeable(), want)
+		}
+	}
+}
+
 func (m *merger) conflictDelaysNoOther() {
-	requests := m.freed(2)
+	requests := m.free(2)
 	m.exec("DELETE FROM pawl_lock" + m.where(requests[0].Name))
 	granted := make(chan struct{})
 	m.intercept(func(s statement) error {
@@ -345,7 +395,7 @@ func (m *merger) conflictDelaysNoOther() {
 
 func (m *merger) cancellationFailsNoOther() {
 	for cancelled := range 2 { // Either may be the first of the batch.
-		requests := m.freed(2)
+		requests := m.free(2)
 		ctx, cancel := context.WithCancel(m.t.Context())
 		returned := make(chan struct{})
 		m.intercept(func(s statement) error {
@@ -375,7 +425,7 @@ func (m *merger) cancellationFailsNoOther() {
 
 // A renewal that has timed out interrupts the statement that keeps its name busy. No caller has cancelled anything.
 func (m *merger) interruptionIsNoCancellation() {
-	requests := m.freed(2)
+	requests := m.free(2)
 	m.intercept(func(s statement) error {
 		if s.isMerged() {
 			m.d.scheduler.interrupt([]*request{m.d.newRequest(requests[0].Name, nil)}, 0)
@@ -390,7 +440,7 @@ func (m *merger) interruptionIsNoCancellation() {
 }
 
 func (m *merger) leaveStopsADelayedStatement() {
-	requests := m.freed(3)
+	requests := m.free(3)
 	var withheld statement
 	m.intercept(func(s statement) error {
 		if !s.isMerged() {
@@ -424,21 +474,97 @@ func (m *merger) leaveStopsADelayedStatement() {
 	}
 }
 
+// send runs the merged statement for some requests, in their order, and returns those that it has granted.
+func (m *merger) send(requests []driver.Request, deadline time.Time) (granted rowMask) {
+	template := &record{rev: newRevision()}
+	template.Kind = driver.Exclusive
+	template.Holds = []state.Hold{{Kind: driver.Exclusive, ID: "x", Token: 1, Top: 1, Permits: 1, Since: 1, Until: 60e6}}
+	a := acquisitions{acquisition: acquisition{template, deadline.UnixMicro()}, inserts: m.history != freedByDriver}
+	for _, r := range requests {
+		a.keys = append(a.keys, keyOf(r.Name))
+		a.heads = append(a.heads, string(statejson.EncodeHead(r.Kind, r.ID)))
+	}
+
+	err := m.d.withConn(m.t.Context(), "acquire", time.Minute, func(ctx context.Context, c *conn) error {
+		granted = c.dialect.acquireMerged(ctx, c, a).written & (1<<len(requests) - 1)
+		return nil
+	})
+	m.want([]error{err})
+	return granted
+}
+
+// Leave raises a row's last token only to the deadline, so a statement must grant nothing after that time.
+func (m *merger) nothingIsGrantedAfterTheDeadline() {
+	requests := m.free(2)
+	if granted := m.send(requests, time.Now().Add(-time.Millisecond)); granted != 0 {
+		m.t.Errorf("VIOLATION: after its deadline the statement has granted %b", granted)
+	}
+	if granted := m.send(requests, time.Now().Add(time.Minute)); granted != 0b11 {
+		m.t.Errorf("before its deadline the statement has granted %b, want both names", granted)
+	}
+}
+
+// The transaction stands for the statement of another process, which inserts the same two rows in the order of their keys.
+func (m *merger) insertsCannotDeadlock() {
+	requests := m.free(2)
+	slices.SortFunc(requests, func(a, b driver.Request) int { return strings.Compare(b.Name, a.Name) })
+	tx, err := m.other.db.Begin()
+	if err != nil {
+		m.t.Fatal(err)
+	}
+	defer tx.Rollback()
+	insert := func(name string) error {
+		_, err := tx.Exec(`INSERT INTO pawl_lock VALUES ($1, $1, 1, 0, 0, 0, 0, 0, '{}')`, []byte(name))
+		return err
+	}
+	m.want([]error{insert(requests[1].Name)})
+
+	granted := make(chan rowMask, 1)
+	go func() { granted <- m.send(requests, time.Now().Add(time.Minute)) }()
+	testkit.Eventually(m.t, "the statement waits", func() (waits bool) {
+		return m.other.db.QueryRow("SELECT EXISTS (SELECT FROM pg_locks WHERE NOT granted)").Scan(&waits) == nil && waits
+	})
+	m.want([]error{insert(requests[0].Name), tx.Rollback()})
+	if got := <-granted; got != 0b11 {
+		m.t.Errorf("the statement has granted %b, want both names", got)
+	}
+}
+
 func (m *merger) stateRowIsChecked() {
 	defer m.exec("UPDATE pawl_lock_state SET version = 2, floor = 0")
-	requests := m.freed(3)
+	requests := m.free(3)
 	m.exec("UPDATE pawl_lock_state SET version = 3")
 	m.want(m.tryAll(requests[:2]), driver.ErrInvalid, driver.ErrInvalid)
 	m.want([]error{m.try(m.t.Context(), &requests[2])}, driver.ErrInvalid)
 
 	m.exec("UPDATE pawl_lock_state SET version = 2")
-	requests = m.freed(2)
+	requests = m.free(2)
 	floor := time.Now().Add(time.Hour).UnixMicro()
 	m.exec(fmt.Sprint("UPDATE pawl_lock_state SET floor = ", floor))
 	m.want(m.tryAll(requests))
 	for _, r := range requests {
 		if r.Token <= floor {
 			m.t.Errorf("VIOLATION: token %d is not above the floor %d", r.Token, floor)
+		}
+	}
+}
+
+// Without its mask, a statement that has written rows would count as a refusal, and nobody would release them.
+func TestMissingMaskIsNoticed(t *testing.T) {
+	const tag = 5 << maxMerged
+	for _, c := range []struct {
+		statement       string
+		report, changed int64
+		want            bool
+	}{
+		{"reacquire", tag | 0b101, 2, true},
+		{"reacquire", tag | 0b100, 2, false},
+		{"upsert", tag | 0b101, 3, true}, // one insert and one update
+		{"upsert", tag, 2, true},         // two refusals, with clientFoundRows
+		{"upsert", 0, 2, false},
+	} {
+		if got := hasMask(c.statement, c.report, c.changed); got != c.want {
+			t.Errorf("%+v: got %t", c, got)
 		}
 	}
 }
