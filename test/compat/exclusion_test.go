@@ -136,14 +136,31 @@ func contended(kind string) func(pair) {
 				p.first.send(request{Op: "result", Wait: moment}), p.second.send(request{Op: "inspect", Name: p.name}), history)
 		}
 		p.first.result()
-		history, err := os.ReadFile(file)
-		must(p.T, err)
-		if n := strings.Count(string(history), "enter"); n != 30 {
-			p.Fatalf("the history has %d acquisitions, want 30", n)
-		}
-		if err := checkHistory(string(history)); err != nil {
-			p.Errorf("VIOLATION: %v in\n%s", err, history)
-		}
+		p.checkContention(file)
+	}
+}
+
+// contendedNames lets both processes acquire several new names at once, so that their drivers merge requests.
+func contendedNames(p pair) {
+	file := filepath.Join(p.TempDir(), "history")
+	q := request{Op: "contend-names", Kind: "mutex", Name: p.name, Value: file, Permits: 5, Wait: timeout}
+	p.first.start(q)
+	p.second.do(q)
+	p.first.result()
+	for i := range q.Permits {
+		p.checkContention(fmt.Sprint(file, i))
+	}
+}
+
+// checkContention checks the history that both processes have written for one name.
+func (p pair) checkContention(file string) {
+	history, err := os.ReadFile(file)
+	must(p.T, err)
+	if n := strings.Count(string(history), "enter"); n != 30 {
+		p.Fatalf("the history has %d acquisitions, want 30", n)
+	}
+	if err := checkHistory(string(history)); err != nil {
+		p.Errorf("VIOLATION: %v in\n%s", err, history)
 	}
 }
 

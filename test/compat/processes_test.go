@@ -53,6 +53,7 @@ var scenarios = []scenario{
 	{"long-queue", []string{"fair"}, longQueueIsShared},
 	{"other-kind", []string{"write"}, otherKindsAreRefused},
 	{"contended-mutex", nil, contended("mutex")},
+	{"contended-names", nil, contendedNames},
 	{"contended-fair", []string{"fair"}, contended("fair")},
 	{"contended-write", []string{"write"}, contended("write")},
 	{"contended-permit", []string{"semaphore"}, contended("permit")},

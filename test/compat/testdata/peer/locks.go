@@ -162,3 +162,15 @@ func contend(ctx context.Context, q request) (response, error) {
 	wg.Wait()
 	return response{}, errors.Join(errs...)
 }
+
+// contendNames is contend for q.Permits names at once. The number of each is appended to q.Name and to q.Value.
+func contendNames(ctx context.Context, q request) (response, error) {
+	errs := make([]error, q.Permits)
+	var wg sync.WaitGroup
+	for i := range errs {
+		one := request{Kind: q.Kind, Name: fmt.Sprint(q.Name, i), Value: fmt.Sprint(q.Value, i), Wait: q.Wait}
+		wg.Go(func() { _, errs[i] = contend(ctx, one) })
+	}
+	wg.Wait()
+	return response{}, errors.Join(errs...)
+}

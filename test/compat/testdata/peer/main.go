@@ -39,7 +39,8 @@ type response struct {
 var ops = map[string]func(context.Context, request) (response, error){
 	"open": open, "lock": lock, "unlock": unlock, "check": check, "detach": detach, "attach": attach,
 	"inspect": inspect, "list": list, "leader": leader, "force-release": forceRelease, "raise": raise, "contend": contend,
-	"once": once, "tick": tick, "cron": cronTick,
+	"contend-names": contendNames,
+	"once":          once, "tick": tick, "cron": cronTick,
 	"open-guard": openGuard, "claim": claim, "fenced": fenced, "once-in-tx": onceInTx, "serve": serve,
 }
 
