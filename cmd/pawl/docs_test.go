@@ -408,6 +408,39 @@ func TestPagesLink(t *testing.T) {
 			} else if m[2] != "" && !slices.Contains(anchors(all[target]), m[2]) {
 				t.Errorf("%s: a link leads to %s#%s: no such heading", name, target, m[2])
 			}
+			if isForUsers(name) && strings.HasPrefix(target, "docs/internals/") {
+				t.Errorf("%s: a link leads to %s, which is for contributors", name, target)
+			}
+		}
+	}
+}
+
+// isForUsers reports whether users read a page. The index is for contributors too.
+func isForUsers(name string) bool {
+	return !regexp.MustCompile(`^(docs/internals/|docs/README|CONTRIBUTING|test/)`).MatchString(name)
+}
+
+// Messages, comments, scripts and alert rules name pages too, some with an anchor or with the title of a section.
+func TestPagesThatOtherFilesName(t *testing.T) {
+	t.Parallel()
+	all := pages(t)
+	out, err := exec.Command("git", "-C", root, "grep", "-I", `docs/.*\.md`, "--", ":!*.md", ":!cmd/pawl/docs_test.go").Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	mention := regexp.MustCompile(`(?:"([A-Z][^"\\]*)\\?" (?:in|of) )?(docs/[\w/.-]+\.md)(?:#([\w-]+))?`)
+	for line := range strings.Lines(string(out)) {
+		file, _, _ := strings.Cut(line, ":")
+		for _, m := range mention.FindAllStringSubmatch(line, -1) {
+			title, name, anchor := m[1], m[2], m[3]
+			page, exists := all[name]
+			switch {
+			case !exists:
+				t.Errorf("%s names %s, which is not there", file, name)
+			case anchor != "" && !slices.Contains(anchors(page), anchor), title != "" && !strings.Contains(page, "# "+title+"\n"):
+				t.Errorf("%s names %s: no such heading", file, m[0])
+			}
 		}
 	}
 }
