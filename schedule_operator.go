@@ -97,9 +97,9 @@ func (c *Client) RerunTicks(ctx context.Context, name string, s TickSelection) (
 	return c.changeTicks(ctx, name, scheduler.Rerun, s)
 }
 
-// DismissTicks accepts the loss of the selected ticks that are outstanding. It also withdraws the requests for their
-// reruns, unless those have started. With All and without an Attempt, it also dismisses the ticks that
-// [TickCounts.Dropped] counts. It works during a pause too, and stops no run.
+// DismissTicks accepts the loss of the selected ticks that are outstanding. It also withdraws the request for the rerun
+// of each selected tick, outstanding or not, unless that rerun has started. With All and without an Attempt, it also
+// dismisses the ticks that [TickCounts.Dropped] counts. It works during a pause too, and stops no run.
 //
 // No node retries a dismissed tick. The tick stays in [Job.RerunnableTicks], and can still be rerun by its time. If its
 // last run was interrupted, a call of [Schedule.RunTick] for that tick takes it over despite the dismissal.
