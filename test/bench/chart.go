@@ -11,7 +11,7 @@ import (
 	"strings"
 )
 
-// This file draws the README's chart. It reads the page, so that a test can tell whether the two agree.
+// This file draws the chart of the page. It reads the page, so that a test can tell whether the two agree.
 
 const (
 	chartFile   = "contended-lock.svg"

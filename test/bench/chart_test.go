@@ -36,11 +36,11 @@ func TestChartShowsThePage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	chart, err := os.ReadFile("../../docs/" + chartFile)
+	chart, err := os.ReadFile("../../docs/reference/" + chartFile)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if want := drawChart(chartRows(string(page))); string(chart) != want {
-		t.Errorf("docs/%s does not show the figures of the page; it should be:\n%s", chartFile, want)
+		t.Errorf("docs/reference/%s does not show the figures of the page; it should be:\n%s", chartFile, want)
 	}
 }
