@@ -30,7 +30,7 @@ func (r *request) wantsRowWait() bool {
 // mayShareBatch reports whether two requests may be in one batch, as far as waiting for a row decides that.
 func mayShareBatch(a, b *request) bool {
 	if !a.waitsForRow && !b.waitsForRow {
-		return true
+		return a.name == b.name || !a.mayMeetInsert && !b.mayMeetInsert
 	}
 	return a.waitsForRow == b.waitsForRow && a.name == b.name && a.extendable == b.extendable
 }

@@ -141,13 +141,17 @@ RETURNING v.i
 WITH c AS (SELECT {now} AS now), w AS ({grant_free_rows})
 {merged_result};
 
+-- name: brief_wait
+-- It always holds, and makes the statement fail if it has waited that long for a lock.
+set_config('lock_timeout', '250ms', true) <> ''
+
 -- name: upsert
--- The same, but it also inserts the rows that are missing. An insert waits for an uncommitted row with its key. So the
--- inserts come first and in the order of their keys, and two of these statements cannot deadlock.
+-- The same, but it also inserts the rows that are missing. An insert waits for an uncommitted row with its key, but only
+-- briefly. The inserts come first and in the order of their keys, so two of these statements cannot deadlock.
 WITH c AS (SELECT {now} AS now), inserted AS (
 	INSERT INTO {lock} (k, name, rev, kind, lim, last, until, changed, state)
 	SELECT v.k, v.k, {merged_grant} FROM c, {merged_keys}
-	WHERE (SELECT rev FROM {lock} WHERE k = v.k) IS NULL AND {may_grant_merged} ORDER BY v.k
+	WHERE (SELECT rev FROM {lock} WHERE k = v.k) IS NULL AND {may_grant_merged} AND {brief_wait} ORDER BY v.k
 	ON CONFLICT (k) DO NOTHING RETURNING array_position($1::bytea[], k) AS i
 ), updated AS (
 	{grant_free_rows}
@@ -256,7 +260,7 @@ WHERE k = (
 -- name: awaited
 -- Selects the row $1 for an UPDATE that waits briefly if it is locked. Above READ COMMITTED such a wait would end in a
 -- serialization failure, so there a locked row is skipped.
-k = $1::bytea AND {same_tables} AND set_config('lock_timeout', '250ms', true) <> '' AND (
+k = $1::bytea AND {same_tables} AND {brief_wait} AND (
 	current_setting('transaction_isolation') IN ('read committed', 'read uncommitted')
 	OR EXISTS (SELECT FROM {lock} WHERE k = $1::bytea FOR UPDATE SKIP LOCKED)
 )

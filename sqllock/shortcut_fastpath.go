@@ -160,7 +160,7 @@ func (f *freedRows) remove(name string) (recent bool) {
 	return ok && time.Since(at) < retention/2
 }
 
-// allowMergedAcquire gives the Try of a mutex its [mergeKey], unless this driver has seen the name in use.
+// allowMergedAcquire gives the Try of a mutex its [mergeKey], unless the cache shows that the name is in use.
 func (d *Driver) allowMergedAcquire(r *request, want *driver.Request, span int) {
 	if !d.uses(mergedAcquisition) || !r.mayUseFastPath || want.Kind != driver.Exclusive || len(r.name) > maxPlainKey {
 		return
@@ -212,7 +212,12 @@ func (s *step) acquireMerged(ctx context.Context) {
 
 	response := s.conn.dialect.acquireMerged(ctx, s.conn, a)
 	s.returned = response.current
+
+	// On PostgreSQL the whole statement fails behind one uncommitted row. The plain path would wait for that row, so each
+	// name is retried in a batch of its own.
+	s.lostFreeRow = a.inserts && response.current == nil && s.driver.kind == PostgreSQL
 	for i, r := range s.requests {
+		r.mayMeetInsert = s.lostFreeRow
 		r.result = response.resultOf(i)
 		s.afterFastPath(r, first, response.now)
 	}

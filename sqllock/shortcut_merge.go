@@ -23,8 +23,8 @@ const (
 // mergeKey is for a shortcut: requests that are ready at the same moment, and have the same key, share a statement even
 // if each could have a connection of its own. None of them waits for a response to do so.
 //
-// Only requests that need one statement, alone or together, and that wait for no existing row that is locked have a key:
-// see shortcut_fastpath.go and shortcut_solerelease.go. The zero value merges with nothing.
+// Only requests that need one statement, alone or together, and that skip a locked row have a key: see
+// shortcut_fastpath.go and shortcut_solerelease.go. The zero value merges with nothing.
 type mergeKey struct {
 	statement mergedStatement
 
@@ -135,13 +135,17 @@ func (s *scheduler) fillsStatementLocked(key *mergeKey, workers int) bool {
 }
 
 // selectMergedLocked is [scheduler.selectLocked] for the requests with a key. It takes along those that are still
-// gathering.
+// gathering. A statement serves one request for each name, so further ones lose their key and can share a later batch.
 func (s *scheduler) selectMergedLocked(key *mergeKey) (batch, rest []*request) {
 	return s.divideLocked(func(batch []*request, r *request) bool {
 		if len(batch) == maxMerged || r.mergeKey != *key || s.inFlight[r.name] != nil {
 			return false
 		}
-		return !slices.ContainsFunc(batch, func(other *request) bool { return other.name == r.name })
+		repeatsName := slices.ContainsFunc(batch, func(other *request) bool { return other.name == r.name })
+		if repeatsName {
+			r.mergeKey = mergeKey{}
+		}
+		return !repeatsName
 	})
 }
 

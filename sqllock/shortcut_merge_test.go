@@ -55,6 +55,7 @@ func testMerged(t *testing.T, db database) {
 		{"LeaveStopsADelayedStatement", all, (*merger).leaveStopsADelayedStatement},
 		{"NothingIsGrantedAfterTheDeadline", all, (*merger).nothingIsGrantedAfterTheDeadline},
 		{"InsertsCannotDeadlock", waitingInserts, (*merger).insertsCannotDeadlock},
+		{"UncommittedRowBlocksNoOther", all[min(2, len(all)):], (*merger).uncommittedRowBlocksNoOther},
 		{"StateRowIsChecked", all, (*merger).stateRowIsChecked},
 		{"UnknownNamesThatMayMerge", own, (*merger).unknownNamesThatMayMerge},
 	} {
@@ -514,7 +515,7 @@ func (m *merger) insertsCannotDeadlock() {
 	}
 	defer tx.Rollback()
 	insert := func(name string) error {
-		_, err := tx.Exec(`INSERT INTO pawl_lock VALUES ($1, $1, 1, 0, 0, 0, 0, 0, '{}')`, []byte(name))
+		_, err := tx.Exec(m.insertion(name))
 		return err
 	}
 	m.want([]error{insert(requests[1].Name)})
@@ -528,6 +529,34 @@ func (m *merger) insertsCannotDeadlock() {
 	if got := <-granted; got != 0b11 {
 		m.t.Errorf("the statement has granted %b, want both names", got)
 	}
+}
+
+// The transaction stands for the insert of a host that has vanished. It ends only when the other names have been granted.
+func (m *merger) uncommittedRowBlocksNoOther() {
+	requests := m.free(3)
+	tx, err := m.other.db.Begin()
+	if err != nil {
+		m.t.Fatal(err)
+	}
+	defer tx.Rollback()
+	if _, err := tx.Exec(m.insertion(requests[0].Name)); err != nil {
+		m.t.Fatal(err)
+	}
+
+	var granted atomic.Int32
+	m.want(m.together(len(requests), func(i int) error {
+		err := m.try(m.t.Context(), &requests[i])
+		if granted.Add(1) == 2 {
+			tx.Rollback()
+		}
+		return err
+	}))
+}
+
+// insertion returns a statement that inserts a free row.
+func (m *merger) insertion(name string) string {
+	key := strings.TrimPrefix(m.where(name), " WHERE k = ")
+	return fmt.Sprintf("INSERT INTO pawl_lock VALUES (%s, %[1]s, 1, 0, 0, 0, 0, 0, '{}')", key)
 }
 
 func (m *merger) stateRowIsChecked() {
@@ -565,6 +594,24 @@ func TestMissingMaskIsNoticed(t *testing.T) {
 	} {
 		if got := hasMask(c.statement, c.report, c.changed); got != c.want {
 			t.Errorf("%+v: got %t", c, got)
+		}
+	}
+}
+
+func TestRequestsForOneNameShareABatchAfterTheFirst(t *testing.T) {
+	d := New(unconnected(t), PostgreSQL, nil)
+	defer d.Close()
+	s := &d.scheduler
+	for range 5 {
+		r := d.newRequest("x", nil)
+		r.mergeKey.statement = mergedAcquire
+		s.pending = append(s.pending, r)
+	}
+	for _, want := range []int{1, 4} {
+		var batch []*request
+		batch, s.pending = s.selectLocked(time.Now(), maxInFlight)
+		if len(batch) != want {
+			t.Fatalf("the batch has %d requests, want %d", len(batch), want)
 		}
 	}
 }
