@@ -48,6 +48,7 @@ func sellOne(ctx context.Context, tx *sql.Tx, item int, order string) error {
 	if _, err := tx.ExecContext(ctx, "UPDATE stock SET n = ? WHERE item = ?", left-1, item); err != nil {
 		return err
 	}
-	_, err = tx.ExecContext(ctx, "INSERT INTO orders (id, item, state) VALUES (?, ?, 'unpaid')", order, item)
+	payBy := time.Now().Add(15 * time.Minute).Unix()
+	_, err = tx.ExecContext(ctx, "INSERT INTO orders (id, item, state, pay_by) VALUES (?, ?, 'unpaid', ?)", order, item, payBy)
 	return err
 }
