@@ -7,19 +7,23 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"regexp"
 	"time"
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/record"
 )
 
+// validID matches an ID that fits the tables. It has no colon, so two IDs cannot run together in a key.
+var validID = regexp.MustCompile(`^[\w.@-]{1,64}$`)
+
 // CallbackHandler serves POST /payments, which the provider calls with the IDs of a payment and of its order.
 func CallbackHandler(locks *pawl.Client, db *sql.DB) http.HandlerFunc {
 	locks = locks.With(pawl.Options{Wait: 2 * time.Second}) // wait at most 2 s for the lock
 	return func(w http.ResponseWriter, r *http.Request) {
 		payment, order := r.FormValue("payment"), r.FormValue("order") // Check the provider's signature first.
-		if payment == "" || order == "" {
-			http.Error(w, "payment and order are required", http.StatusBadRequest)
+		if !validID.MatchString(payment) || !validID.MatchString(order) {
+			http.Error(w, "invalid payment or order", http.StatusBadRequest)
 			return
 		}
 

@@ -21,8 +21,8 @@ func SaleOnceHandler(locks *pawl.Client, db *sql.DB) http.HandlerFunc {
 	locks = locks.With(pawl.Options{Wait: 2 * time.Second})
 	return func(w http.ResponseWriter, r *http.Request) {
 		user, form := r.FormValue("user"), r.FormValue("form") // In your shop, take the user from the login.
-		item, err := strconv.Atoi(r.PathValue("item"))
-		if err != nil || user == "" || form == "" || len(user)+len(form) > 200 {
+		item, err := strconv.ParseInt(r.PathValue("item"), 10, 32)
+		if err != nil || !validID.MatchString(user) || !validID.MatchString(form) {
 			http.Error(w, "invalid item, user or form", http.StatusBadRequest)
 			return
 		}
@@ -32,10 +32,10 @@ func SaleOnceHandler(locks *pawl.Client, db *sql.DB) http.HandlerFunc {
 		lock, key := locks.Mutex(fmt.Sprint("stock:", item)), "sale:"+user+":"+form
 		order, err := record.OnceFenced(ctx, db, lock, key, 24*time.Hour, func(ctx context.Context, tx *sql.Tx) (string, error) {
 			order := rand.Text()
-			return order, sellOne(ctx, tx, item, order)
+			return order, sellOne(ctx, tx, int(item), order)
 		})
 
-		// These errors can wrap a "sold out" that is wrong.
+		// After these errors, a "sold out" may be wrong: a stale holder may have read outdated stock.
 		doubtful := errors.Is(err, pawl.ErrUnknown) || errors.Is(err, fence.ErrStale) || errors.Is(err, pawl.ErrLost)
 		switch {
 		case err == nil:

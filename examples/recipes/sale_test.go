@@ -157,7 +157,8 @@ func (s guideShop) testCallback(t *testing.T, order string) {
 	for target, want := range map[string]string{
 		"/payments?payment=p2&order=" + order: "200 refund due",
 		"/payments?payment=p3&order=unknown":  "200 refund due",
-		"/payments?order=" + order:            "400 payment and order are required",
+		"/payments?order=" + order:            "400 invalid payment or order",
+		"/payments?payment=p5&order=a%00b":    "400 invalid payment or order",
 	} {
 		if got, err := s.postUntilServed(0, target, http.StatusServiceUnavailable); got != want {
 			t.Errorf("%s: got %q and %v, want %q", target, got, err, want)
@@ -223,6 +224,13 @@ func (s guideShop) testCancellation(t *testing.T) {
 
 // testSaleOnce ends with the database closed.
 func (s guideShop) testSaleOnce(t *testing.T) {
+	// The first would have the key of the user "a" with the form "b:c". The second does not fit the column.
+	for _, target := range []string{"/once/1001/orders?user=a:b&form=c", "/once/99999999999/orders?user=a&form=b"} {
+		if w := s.post(1, target); w.Code != http.StatusBadRequest {
+			t.Errorf("%s: status %d, want 400", target, w.Code)
+		}
+	}
+
 	if _, err := s.db.Exec("INSERT INTO stock VALUES (1002, 1)"); err != nil {
 		t.Fatal(err)
 	}
