@@ -3,7 +3,7 @@ module github.com/pawl-lock/pawl/otel
 go 1.27.0
 
 require (
-	github.com/pawl-lock/pawl v0.0.0-20270110114932-8be017a20a30
+	github.com/pawl-lock/pawl v0.0.0-20270110155133-43ba90a8d242
 	go.opentelemetry.io/otel v1.48.0
 	go.opentelemetry.io/otel/metric v1.48.0
 	go.opentelemetry.io/otel/trace v1.48.0

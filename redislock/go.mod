@@ -3,7 +3,7 @@ module github.com/pawl-lock/pawl/redislock
 go 1.27.0
 
 require (
-	github.com/pawl-lock/pawl v0.0.0-20270110114932-8be017a20a30
+	github.com/pawl-lock/pawl v0.0.0-20270110155133-43ba90a8d242
 	github.com/redis/rueidis v1.0.80
 )
 

@@ -8,7 +8,7 @@ require (
 	github.com/aws/aws-sdk-go-v2/credentials v1.22.9
 	github.com/aws/aws-sdk-go-v2/service/s3 v1.119.8
 	github.com/aws/smithy-go v1.35.0
-	github.com/pawl-lock/pawl v0.0.0-20270110114932-8be017a20a30
+	github.com/pawl-lock/pawl v0.0.0-20270110155133-43ba90a8d242
 )
 
 require (

@@ -13,15 +13,15 @@ require (
 	github.com/go-zookeeper/zk v1.0.4
 	github.com/jackc/pgx/v5 v5.14.1
 	github.com/mattn/go-isatty v0.0.24
-	github.com/pawl-lock/pawl v0.0.0-20270110114932-8be017a20a30
-	github.com/pawl-lock/pawl/admin v0.0.0-20270110114932-8be017a20a30
-	github.com/pawl-lock/pawl/cronlock v0.0.0-20270110114932-8be017a20a30
-	github.com/pawl-lock/pawl/etcdlock v0.0.0-20270110114932-8be017a20a30
-	github.com/pawl-lock/pawl/redislock v0.0.0-20270110114932-8be017a20a30
-	github.com/pawl-lock/pawl/s3lock v0.0.0-20270110114932-8be017a20a30
-	github.com/pawl-lock/pawl/sqllock v0.0.0-20270110114932-8be017a20a30
-	github.com/pawl-lock/pawl/sqllock/tables v0.0.0-20270110114932-8be017a20a30
-	github.com/pawl-lock/pawl/zklock v0.0.0-20270110114932-8be017a20a30
+	github.com/pawl-lock/pawl v0.0.0-20270110155133-43ba90a8d242
+	github.com/pawl-lock/pawl/admin v0.0.0-20270110155133-43ba90a8d242
+	github.com/pawl-lock/pawl/cronlock v0.0.0-20270110155133-43ba90a8d242
+	github.com/pawl-lock/pawl/etcdlock v0.0.0-20270110155133-43ba90a8d242
+	github.com/pawl-lock/pawl/redislock v0.0.0-20270110155133-43ba90a8d242
+	github.com/pawl-lock/pawl/s3lock v0.0.0-20270110155133-43ba90a8d242
+	github.com/pawl-lock/pawl/sqllock v0.0.0-20270110155133-43ba90a8d242
+	github.com/pawl-lock/pawl/sqllock/tables v0.0.0-20270110155133-43ba90a8d242
+	github.com/pawl-lock/pawl/zklock v0.0.0-20270110155133-43ba90a8d242
 	github.com/redis/rueidis v1.0.80
 	github.com/rogpeppe/go-internal v1.16.0
 	github.com/spf13/cobra v1.10.2

@@ -3,8 +3,8 @@ module github.com/pawl-lock/pawl/redislock/goredis
 go 1.27.0
 
 require (
-	github.com/pawl-lock/pawl v0.0.0-20270110114932-8be017a20a30
-	github.com/pawl-lock/pawl/redislock v0.0.0-20270110114932-8be017a20a30
+	github.com/pawl-lock/pawl v0.0.0-20270110155133-43ba90a8d242
+	github.com/pawl-lock/pawl/redislock v0.0.0-20270110155133-43ba90a8d242
 	github.com/redis/go-redis/v9 v9.24.1
 	github.com/redis/rueidis v1.0.80
 )

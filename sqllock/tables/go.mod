@@ -4,8 +4,8 @@ go 1.27.0
 
 require (
 	github.com/jackc/pgx/v5 v5.14.1
-	github.com/pawl-lock/pawl v0.0.0-20270110114932-8be017a20a30
-	github.com/pawl-lock/pawl/sqllock v0.0.0-20270110114932-8be017a20a30
+	github.com/pawl-lock/pawl v0.0.0-20270110155133-43ba90a8d242
+	github.com/pawl-lock/pawl/sqllock v0.0.0-20270110155133-43ba90a8d242
 )
 
 require (
